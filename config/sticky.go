@@ -30,6 +30,13 @@ type Sticky struct {
 	Lookup []Text // for sticky route and learn: the first non-empty value identifies the server or session
 	Cookie StickyCookie
 	Learn  StickyLearn
+	Hold   StickyHold
+}
+
+// StickyHold is the sticky_hold directive of an upstream.
+type StickyHold struct {
+	On   bool          // another server's response does not move the client of a server that works
+	Time time.Duration // how long a request waits for its own server
 }
 
 // StickyCookie holds the parameters of sticky cookie.
@@ -68,6 +75,7 @@ type StickyKey struct {
 func stickyDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "sticky", allowedContexts: InUpstream, allowedArgs: argsAny, apply: setSticky},
+		{name: "sticky_hold", allowedContexts: InUpstream, allowedArgs: args1, apply: setStickyHold},
 		{name: "sticky_key", allowedContexts: InHTTP, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: setStickyKey},
 		{name: "sticky_accept", allowedContexts: InHTTP | InUpstream, allowedArgs: args1, apply: setStickyAcceptNginx},
 	}
@@ -81,7 +89,7 @@ func setSticky(s *blockScope, d *Directive) error {
 	if len(d.Args) < 2 {
 		return argCountError(d)
 	}
-	t := Sticky{Pos: d.Pos}
+	t := Sticky{Pos: d.Pos, Hold: s.upstream.Sticky.Hold}
 	var err error
 	switch d.Args[0] {
 	case "cookie":
@@ -118,7 +126,7 @@ func setModuleSticky(s *blockScope, d *Directive) error {
 			cookie.Args = append(cookie.Args, word)
 		}
 	}
-	s.upstream.Sticky = Sticky{Pos: d.Pos, Kind: StickyCookieKind, Cookie: StickyCookie{Path: "/"}}
+	s.upstream.Sticky = Sticky{Pos: d.Pos, Kind: StickyCookieKind, Cookie: StickyCookie{Path: "/"}, Hold: s.upstream.Sticky.Hold}
 	return s.upstream.Sticky.Cookie.parse(cookie)
 }
 
@@ -278,6 +286,19 @@ func (l *StickyLearn) setTimeout(value string) string {
 	return ""
 }
 
+// setStickyHold parses sticky_hold.
+func setStickyHold(s *blockScope, d *Directive) error {
+	if d.Args[0] == "off" {
+		return nil
+	}
+	wait, ok := parseTime(d.Args[0], false)
+	if !ok {
+		return directiveError(d, "invalid value")
+	}
+	s.upstream.Sticky.Hold = StickyHold{On: true, Time: wait}
+	return nil
+}
+
 // setStickyKey parses the path of a sticky key file.
 func setStickyKey(s *blockScope, d *Directive) error {
 	if d.Args[0] == "" {
@@ -303,7 +324,7 @@ func setStickyAcceptNginx(s *blockScope, d *Directive) error {
 }
 
 // lintStickyCookies warns of cookies without a path, which browsers scope to the directory of each request (RFC 6265, 5.1.4), and of
-// drain_removed without sticky sessions.
+// drain_removed and sticky_hold without sticky sessions.
 func (b *builder) lintStickyCookies() {
 	for _, u := range b.cfg.HTTP.Upstreams {
 		if s := &u.Sticky; s.Kind == StickyCookieKind && s.Cookie.Path == "" {
@@ -312,6 +333,9 @@ func (b *builder) lintStickyCookies() {
 		}
 		if u.DrainRemoved > 0 && u.Sticky.Kind == NotSticky {
 			b.warn(u.Pos, `"drain_removed" has no effect in an upstream without sticky sessions`, `add a "sticky" directive, or remove it`)
+		}
+		if u.Sticky.Hold.On && u.Sticky.Kind == NotSticky {
+			b.warn(u.Pos, `"sticky_hold" has no effect in an upstream without sticky sessions`, `add a "sticky" directive, or remove it`)
 		}
 	}
 }

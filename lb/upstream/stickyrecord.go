@@ -1,0 +1,19 @@
+package upstream
+
+import "sync/atomic"
+
+// stickyRecord is the part of a peer's record that only sticky upstreams need.
+type stickyRecord struct {
+	// See PendingUse.
+	pending        atomic.Int32
+	pendingEndedAt atomic.Int64
+
+	failureRun failureRun // guarded by the upstream's lock
+}
+
+// failureRun describes the attempts that have failed since a peer last responded.
+type failureRun struct {
+	count           int64
+	firstAt, lastAt int64
+	isUnresponsive  bool // the last attempt could not connect, or timed out
+}
