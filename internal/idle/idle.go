@@ -54,5 +54,33 @@ func (s Status) Remaining(d time.Duration) string {
 	if len(s.Unknown) > 0 {
 		parts = append(parts, "its use is unknown, because "+strings.Join(s.Unknown, ", and "))
 	}
+	if nodes := s.unknownNodes(); len(nodes) > 0 {
+		parts = append(parts, "to go on regardless, add --ignore-node "+strings.Join(nodes, " --ignore-node "))
+	}
 	return strings.Join(parts, "; ")
+}
+
+// Ignoring returns s without the parts of Unknown that are about the named nodes. The use that they do report still counts.
+func (s Status) Ignoring(nodes []string) Status {
+	s.Unknown = slices.DeleteFunc(slices.Clone(s.Unknown), func(text string) bool { return slices.Contains(nodes, nodeOf(text)) })
+	return s
+}
+
+func (s Status) unknownNodes() (nodes []string) {
+	for _, text := range s.Unknown {
+		if node := nodeOf(text); node != "" && !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// nodeOf returns the node that an element of Status.Unknown is about, or "". All versions begin it with "node NAME ".
+func nodeOf(unknown string) string {
+	rest, isAboutNode := strings.CutPrefix(unknown, "node ")
+	if !isAboutNode {
+		return ""
+	}
+	name, _, _ := strings.Cut(rest, " ")
+	return name
 }

@@ -17,9 +17,23 @@ type UpstreamUsage struct {
 
 	ETag            string `json:"etag,omitempty"` // for If-Match; it covers the admin states in Servers
 	HasHealthChecks bool   `json:"has_health_checks,omitempty"`
+	HasDiscovery    bool   `json:"has_discovery,omitempty"` // DNS or a registry may withdraw a server, and list it again
+	Method          string `json:"method,omitempty"`        // the balancing method, such as "ip_hash"; version 0.2.0 omits it
+	Sticky          bool   `json:"sticky,omitempty"`        // sticky sessions are in effect
 	// RollAgesMS holds, by ID, the time since each recent "weir upstream roll" last asked for this document.
 	RollAgesMS map[string]int64 `json:"roll_ages_ms,omitempty"`
+
+	// The other fields are set only for a roll. They are per node, because a node's counters are reset when it restarts.
+
+	NodeStickyMisses map[string]map[string]uint64 `json:"node_sticky_misses,omitempty"` // by node and cause
+	LatencyBoundsMS  []int64                      `json:"latency_bounds_ms,omitempty"`  // the upper bounds of all buckets but the last
 }
+
+// IsFromOlderVersion reports whether the usage of one upstream comes from version 0.2.0, which reports no Counts and no OtherAddress.
+func (u *UpstreamUsage) IsFromOlderVersion() bool { return u.Method == "" }
+
+// DrainedWithReason returns the reason of the admin state of an address that drains only because the other address of its backend does.
+func DrainedWithReason(address string) string { return "drained with " + address }
 
 // Stats holds the figures of all nodes for one address of an upstream.
 type Stats struct {
@@ -32,6 +46,8 @@ type Stats struct {
 // ServerUsage is the use of one address of an upstream by all nodes.
 type ServerUsage struct {
 	Address string `json:"address"`
+	// OtherAddress is the other address of a dual-stack backend. The process is idle only if both are.
+	OtherAddress string `json:"other_address,omitempty"`
 	Stats
 	// Removed is set if the server has left the upstream, or is kept only for its sticky clients after discovery has withdrawn it.
 	Removed bool `json:"removed,omitempty"`
@@ -53,6 +69,8 @@ type NodeView struct {
 	RunsChecks bool   `json:"runs_checks,omitempty"` // the node sends health checks to the server
 	// PassedCheckAgeMS is the time since the node's latest health check began. It is omitted unless that check has passed.
 	PassedCheckAgeMS *int64 `json:"passed_check_age_ms,omitempty"`
+	// Counts is set only for a roll. It counts from the start of the node.
+	Counts *Counts `json:"counts,omitempty"`
 }
 
 // Connection is the result of an attempt to connect to a server.

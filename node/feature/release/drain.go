@@ -14,13 +14,27 @@ import (
 // A release with Spec.UntilIdleMS drains the stable upstream before it is promoted. It remains in progress at a step of 100%, at which
 // every version of weir sends new clients to the canary and leaves sticky sessions where they are.
 
-const maxDrainTimeout = 7 * 24 * time.Hour
+const (
+	maxDrainTimeout = 7 * 24 * time.Hour
+	// All releases share one document, so these are limited.
+	maxIgnoredNodes = 32
+	maxNodeNameLen  = 253
+)
 
 func (s *Spec) untilIdle() time.Duration    { return time.Duration(s.UntilIdleMS) * time.Millisecond }
 func (s *Spec) drainTimeout() time.Duration { return time.Duration(s.TimeoutMS) * time.Millisecond }
 
 func (s *Spec) validateDrain() error {
+	for _, name := range s.IgnoreNodes {
+		if err := admin.ValidatePrintable("ignore_nodes", name, maxNodeNameLen); err != nil {
+			return err
+		}
+	}
 	switch {
+	case len(s.IgnoreNodes) > maxIgnoredNodes:
+		return admin.Errorf(admin.BadParameter, "a release can ignore at most %d nodes", maxIgnoredNodes)
+	case len(s.IgnoreNodes) > 0 && s.UntilIdleMS == 0:
+		return admin.Errorf(admin.BadParameter, "a release ignores nodes only while it waits for an idle time: add --until-idle, or until_idle_ms in the API")
 	case s.UntilIdleMS < 0 || s.UntilIdleMS > idle.MaxDuration.Milliseconds():
 		return admin.Errorf(admin.BadParameter, "the idle time of a release must be from 0 to 24 hours")
 	case s.TimeoutMS == 0:
@@ -33,7 +47,10 @@ func (s *Spec) validateDrain() error {
 }
 
 // drainOverride holds the parameters of "promote" that replace those of the release. A nil field keeps its value.
-type drainOverride struct{ untilIdleMS, timeoutMS *int64 }
+type drainOverride struct {
+	untilIdleMS, timeoutMS *int64
+	ignoreNodes            []string
+}
 
 func (o drainOverride) applyTo(s *Spec) error {
 	if o.untilIdleMS != nil {
@@ -43,6 +60,9 @@ func (o drainOverride) applyTo(s *Spec) error {
 		s.TimeoutMS = *o.timeoutMS
 	} else if s.UntilIdleMS == 0 {
 		s.TimeoutMS = 0
+	}
+	if o.ignoreNodes != nil || s.UntilIdleMS == 0 {
+		s.IgnoreNodes = o.ignoreNodes
 	}
 	return s.validateDrain()
 }
@@ -91,11 +111,14 @@ func (c *Controller) stableUse(ctx context.Context, r *Release, outOfSync []admi
 	if c.idleStatus == nil {
 		return idle.Status{Unknown: []string{"this node does not track it"}}
 	}
-	use := c.idleStatus(ctx, config.UpstreamKey(r.Upstream))
-	if len(use.Unknown) == 0 && len(outOfSync) > 0 {
-		use.Unknown = []string{"nodes are out of sync (" + admin.DescribeNodes(outOfSync) + ")"}
+	use := c.idleStatus(ctx, config.UpstreamKey(r.Upstream)).Ignoring(r.IgnoreNodes)
+	if len(use.Unknown) > 0 {
+		return use
 	}
-	return use
+	for _, n := range outOfSync {
+		use.Unknown = append(use.Unknown, fmt.Sprintf("node %s is out of sync (%s)", n.Node, n.Reason))
+	}
+	return use.Ignoring(r.IgnoreNodes)
 }
 
 // storedForm returns d with its running releases that have UntilIdleMS marked as paused. An older version ignores that field. It routes a

@@ -103,6 +103,30 @@ func TestDrainWithOlderAndLaggingNodes(t *testing.T) {
 	}
 }
 
+func TestDrainIgnoresOnlyNamedNodes(t *testing.T) {
+	t.Parallel()
+	c := &Controller{idleStatus: func(context.Context, config.UpstreamKey) idle.Status {
+		return idle.Status{IdleMS: 1000, Unknown: []string{"node b does not respond"}}
+	}}
+	outOfSync := []admin.MissingNode{{Node: "b", Reason: "unreachable"}, {Node: "bb", Reason: "impaired"}}
+	for ignored, want := range map[string]string{
+		"bb":   "its use is unknown, because node b does not respond; to go on regardless, add --ignore-node b",
+		"b":    "its use is unknown, because node bb is out of sync (impaired); to go on regardless, add --ignore-node bb",
+		"b bb": "",
+	} {
+		r := &Release{Spec: Spec{UntilIdleMS: 1000}}
+		if err := (drainOverride{ignoreNodes: strings.Fields(ignored)}).applyTo(&r.Spec); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.stableUse(t.Context(), r, outOfSync).Remaining(time.Second); got != want {
+			t.Errorf("ignoring %s: got %q, want %q", ignored, got, want)
+		}
+	}
+	if err := (drainOverride{ignoreNodes: []string{"b"}}).applyTo(&Spec{}); admin.CodeOf(err) != admin.BadParameter {
+		t.Errorf("without an idle time: %v", err)
+	}
+}
+
 func TestInvalidDrainParameters(t *testing.T) {
 	t.Parallel()
 	for _, ms := range [][2]int64{{-1, 0}, {1 << 62, 0}, {0, 1000}, {1000, -1}, {1000, 1 << 62}} {

@@ -52,6 +52,8 @@ type Spec struct {
 	UntilIdleMS int64 `json:"until_idle_ms,omitempty"`
 	// TimeoutMS, if not 0, promotes the release after it has waited this long for that.
 	TimeoutMS int64 `json:"timeout_ms,omitempty"`
+	// IgnoreNodes names the nodes that do not delay the promotion if their use is unknown.
+	IgnoreNodes []string `json:"ignore_nodes,omitempty"`
 }
 
 const (

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -41,7 +42,7 @@ var (
 		Action:  "release.control",
 		Mode:    admin.Write,
 		Summary: "Pause, resume, promote or abort the canary release of an upstream",
-		Query:   []string{"until_idle_ms", "timeout_ms"},
+		Query:   []string{"until_idle_ms", "timeout_ms", "ignore_nodes"},
 	}
 )
 
@@ -163,9 +164,16 @@ func (svc *Service) handleAction(r *admin.Request, _ admin.None) (Status, error)
 	if err != nil {
 		return Status{}, err
 	}
+	drain := drainOverride{untilIdleMS: untilIdle, timeoutMS: timeout}
+	if nodes := r.Params["ignore_nodes"]; nodes != "" {
+		drain.ignoreNodes = strings.Split(nodes, ",")
+	}
+	if drain.ignoreNodes != nil && r.Params["action"] != "promote" {
+		return Status{}, admin.Errorf(admin.BadParameter, `parameter "ignore_nodes" applies only to the action "promote"`)
+	}
 	upstream := r.Params["upstream"]
 	return svc.write(r, upstream, func(ctx context.Context, origin CommandOrigin) (Status, error) {
-		return svc.controller.applyAction(ctx, origin, upstream, r.Params["action"], drainOverride{untilIdleMS: untilIdle, timeoutMS: timeout})
+		return svc.controller.applyAction(ctx, origin, upstream, r.Params["action"], drain)
 	})
 }
 

@@ -1,12 +1,15 @@
 package servers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"math"
 	"net"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -73,11 +76,11 @@ func (c *clusterUsage) upstream(key config.UpstreamKey, peers []*upstream.Peer) 
 	}
 	for _, p := range peers {
 		if !p.IsTerminating() {
-			add(idle.ServerUsage{Address: p.AddrText, Backup: p.Backup})
+			add(idle.ServerUsage{Address: p.AddrText, OtherAddress: p.OtherAddrText, Backup: p.Backup})
 		}
 	}
 	for _, p := range peers {
-		add(idle.ServerUsage{Address: p.AddrText, Backup: p.Backup, Removed: true})
+		add(idle.ServerUsage{Address: p.AddrText, OtherAddress: p.OtherAddrText, Backup: p.Backup, Removed: true})
 	}
 	for _, addr := range slices.Sorted(maps.Keys(used)) {
 		add(idle.ServerUsage{Address: addr, Removed: true})
@@ -146,6 +149,23 @@ func (c *clusterUsage) addNodeDetails(u *idle.UpstreamUsage) {
 	}
 }
 
+// addRollDetails adds what only a roll needs.
+func (c *clusterUsage) addRollDetails(u *idle.UpstreamUsage) {
+	key := config.UpstreamKey(u.Name)
+	u.NodeStickyMisses = map[string]map[string]uint64{}
+	for name, node := range c.byNode {
+		if len(node.Upstreams[key].Peers) > 0 {
+			u.NodeStickyMisses[name] = map[string]uint64{}
+			maps.Copy(u.NodeStickyMisses[name], node.StickyMisses[key])
+		}
+	}
+	new(upstream.LatencyHistogram).EachBucket(func(bound time.Duration, _ uint64) {
+		if bound > 0 {
+			u.LatencyBoundsMS = append(u.LatencyBoundsMS, bound.Milliseconds())
+		}
+	})
+}
+
 // IdleStatus returns the use of an upstream by all nodes.
 func (svc *Service) IdleStatus(ctx context.Context, key config.UpstreamKey) idle.Status {
 	return svc.collectUsage(ctx, usageRequest{Upstream: key}).upstream(key, nil).Status
@@ -183,6 +203,11 @@ func (svc *Service) handleUsage(r *admin.Request, _ admin.None) (out idle.Upstre
 	etag, _ := svc.ReadUpstream(r.Context(), string(key), func() { e = svc.newEditor(conf) })
 	c := svc.collectUsage(r.Context(), usageRequest{Upstream: key, Roll: roll})
 	out = c.upstream(key, e.currentPeers())
+	out.HasDiscovery = slices.ContainsFunc(e.currentPeers(), func(p *upstream.Peer) bool { return p.AdminStateKey != p.ServerLineID }) ||
+		slices.ContainsFunc(conf.Servers, func(s config.UpstreamServer) bool { return s.HasHostname() })
+	for _, address := range svc.withdrawnRolledAddresses(e, &out) {
+		out.Servers = append(out.Servers, idle.ServerUsage{Address: address, Stats: c.stats(key, address), Removed: true})
+	}
 	if name := r.Params["server"]; name != "" {
 		out.Servers, err = e.selectServers(out.Servers, name)
 		if err != nil {
@@ -192,10 +217,39 @@ func (svc *Service) handleUsage(r *admin.Request, _ admin.None) (out idle.Upstre
 	}
 	out.ETag = etag
 	out.HasHealthChecks = svc.balancer.HealthCheckStatus(key) != nil
+	out.Method = conf.Method.Kind.String()
+	out.Sticky = conf.Sticky.Kind != config.NotSticky
 	c.addNodeDetails(&out)
+	if roll != "" {
+		c.addRollDetails(&out)
+	}
 	e.addAdminStates(out.Servers)
 	svc.addOtherUpstreams(&out)
 	return out, nil
+}
+
+// withdrawnRolledAddresses returns the addresses that u lacks, although they have the admin state of a roll. The next roll must find them
+// even if no node remembers their use.
+func (svc *Service) withdrawnRolledAddresses(e *upstreamEditor, u *idle.UpstreamUsage) (addresses []string) {
+	if !u.HasDiscovery {
+		return nil
+	}
+	isPresent := map[upstream.ServerID]bool{}
+	for _, p := range e.currentPeers() {
+		isPresent[p.AdminStateKey] = true
+	}
+	names := sync.OnceValue(svc.serverNames)
+	for _, id := range e.committedEdits.ChangedServerIDs() {
+		record, _ := e.committedEdits.AdminStates.Get(id)
+		if isPresent[upstream.ServerID(id)] || !strings.HasPrefix(record.Reason, "roll ") {
+			continue
+		}
+		address := cmp.Or(record.Address, names()[id])
+		if upstream.NewServerID(e.conf.Key(), address) == upstream.ServerID(id) && u.Server(address) == nil {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
 }
 
 // selectServers returns the elements of list that a server's name, route, ID or address stands for.

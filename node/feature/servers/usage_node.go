@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -46,7 +48,7 @@ func (svc *Service) localUsage(request usageRequest) nodeUsage {
 	}
 	// The states are read first. A server that is drained then, and unused afterwards, cannot have got a new client in between.
 	for _, key := range svc.requestedUpstreams(request) {
-		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key, request.Addresses[key])}
+		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key, request.Addresses[key], request.Roll != "")}
 	}
 	oldProcessUses, unused := svc.OldProcessUses()
 	out.Unused = unused
@@ -90,7 +92,7 @@ func selectUses(uses idle.Uses, addrs []string) idle.Uses {
 }
 
 // localPeerUsage describes the peers of an upstream that have one of addrs, or all if that is nil.
-func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string) map[string]nodePeerUsage {
+func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string, withCounts bool) map[string]nodePeerUsage {
 	if c := svc.cluster; c.Config() != nil && !c.HasOpenedPorts() {
 		return nil // the node routes no client by its states, which may be outdated
 	}
@@ -105,6 +107,9 @@ func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string) map[s
 		usage.State = p.State.String()
 		usage.Requests += p.Requests
 		usage.Fails += p.Fails
+		if withCounts {
+			usage.Counts = new(countsOf(&u, p).Plus(*cmp.Or(usage.Counts, &idle.Counts{})))
+		}
 		byAddr[p.Addr] = usage
 	}
 	for _, check := range svc.balancer.HealthCheckStatus(key) {
@@ -119,6 +124,23 @@ func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string) map[s
 		byAddr[check.Peer.Addr] = usage
 	}
 	return byAddr
+}
+
+func countsOf(u *lb.UpstreamStatus, p *upstream.PeerStatus) idle.Counts {
+	if u.Config.Stream { // a session may last for any time, so it counts from its start
+		return idle.Counts{Attempts: p.Requests, Errors: u.PeerErrorCount(p)}
+	}
+	c := idle.Counts{Errors: u.PeerErrorCount(p), Latencies: p.Latencies.Buckets(), LatencySumMS: uint64(p.Latencies.Sum.Milliseconds())}
+	for status, n := range p.Responses {
+		c.Attempts += n
+		if status/100 == 4 {
+			c.Rejected += n
+		}
+	}
+	for len(c.Latencies) > 0 && c.Latencies[len(c.Latencies)-1] == 0 {
+		c.Latencies = c.Latencies[:len(c.Latencies)-1]
+	}
+	return c
 }
 
 // rollTracker remembers when each roll last asked for the usage, so that another one can tell whether it still runs.
