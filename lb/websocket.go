@@ -13,3 +13,8 @@ import (
 func (b *Balancer) CloseWebSockets(ctx context.Context, addrs []netip.Addr, period time.Duration) {
 	websocket.CloseOver(ctx, b.webSockets.SelectByLocalAddr(addrs), period)
 }
+
+// CloseServerStreams is CloseWebSockets for the WebSockets and event streams of server addresses, in the upstreams with the given keys.
+func (b *Balancer) CloseServerStreams(ctx context.Context, upstreams, addrs []string, period time.Duration) {
+	websocket.CloseOver(ctx, b.webSockets.SelectByServer(upstreams, addrs), period)
+}

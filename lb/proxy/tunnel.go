@@ -108,7 +108,7 @@ func (x *upstreamFetch) deferToRelay(client request.DuplexTunnel, relay *wire.Re
 	}
 	if webSockets != nil {
 		relay.TrackWebSocket()
-		webSockets.Add(relay, x.r.Conn.Local.Addr())
+		webSockets.Add(relay, x.webSocketRoute())
 	}
 	x.conn.Free()
 	return true

@@ -37,7 +37,7 @@ func (x *upstreamFetch) copyTunnel(client request.DuplexTunnel, relay *wire.Rela
 	t := &tunnelCopier{client: client, upstream: x.conn, isWebSocket: x.isWebSocket(), relay: relay, lastTransferAt: wire.Now()}
 	if webSockets != nil {
 		t.webSocket = &copiedWebSocket{}
-		webSockets.Add(t, x.r.Conn.Local.Addr())
+		webSockets.Add(t, x.webSocketRoute())
 		defer t.endWebSocket(webSockets)
 	}
 	if x.r.Version.Multiplexed() { // the client may reset the stream while nobody reads it

@@ -20,6 +20,16 @@ func (x *upstreamFetch) switchesToWebSocket() bool {
 	return x.isWebSocket()
 }
 
+func (x *upstreamFetch) webSocketRoute() websocket.Route {
+	return websocket.Route{Local: x.r.Conn.Local.Addr(), Server: x.server()}
+}
+
+// server returns the server that has responded.
+func (x *upstreamFetch) server() websocket.Server {
+	id := x.PickArgs.Peer().PeerID()
+	return websocket.Server{Upstream: string(id.Upstream), Addr: id.Addr}
+}
+
 // copiedWebSocket is the state with which a tunnelCopier closes a WebSocket. The goroutine that writes to the client also sends
 // the Close frame, so CloseWebSocket only wakes it. tunnelCopier.mu guards the fields, except closeDeadline, which is that goroutine's.
 type copiedWebSocket struct {

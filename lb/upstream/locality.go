@@ -30,10 +30,7 @@ type localityState struct {
 // pickPreferringLocal picks a primary peer. A request that finds no local peer, as after retries, gets a remote one.
 func (p *Pool) pickPreferringLocal(a *PickArgs, now int64) int {
 	g := p.primary
-	if a.Now >= g.locality.nextCheck {
-		g.locality.nextCheck = a.Now + localityCheckInterval
-		p.setRemotePeersExcluded(p.hasEnoughLocalPeers(now))
-	}
+	p.updateLocality(a, now)
 	i := p.method.pick(g, a, now)
 	if i < 0 && g.locality.remotePeersExcluded {
 		p.setRemotePeersExcluded(false)
@@ -41,6 +38,14 @@ func (p *Pool) pickPreferringLocal(a *PickArgs, now int64) int {
 		p.setRemotePeersExcluded(true)
 	}
 	return i
+}
+
+// updateLocality excludes or readmits the remote peers, if a count of the local ones is due.
+func (p *Pool) updateLocality(a *PickArgs, now int64) {
+	if g := p.primary; a.Now >= g.locality.nextCheck {
+		g.locality.nextCheck = a.Now + localityCheckInterval
+		p.setRemotePeersExcluded(p.hasEnoughLocalPeers(now))
+	}
 }
 
 // countLocalPeers returns the number of primary peers in the node's locality, and how many of them can take a request.

@@ -5,4 +5,5 @@
 //	spread.go   closes a selection over a period
 //
 // The code that copies a WebSocket's data has a Tracker and implements Conn: wire/relay_websocket.go and proxy/websocket.go.
+// An event stream is a Conn too: proxy/eventstream.go.
 package websocket

@@ -6,45 +6,65 @@ import (
 	"sync"
 )
 
-// A Conn is a proxied WebSocket.
+// A Conn is a proxied WebSocket, or an event stream.
 type Conn interface {
 	// CloseWebSocket begins to close the WebSocket, and does not block. It may be called from any goroutine, repeatedly, and after
 	// the WebSocket has ended.
 	CloseWebSocket()
 }
 
-// A Set holds open WebSockets. The zero value is ready to use, and its methods are safe for concurrent use.
-type Set struct {
-	mu         sync.Mutex
-	localAddrs map[Conn]netip.Addr
+// A Server is an address in an upstream.
+type Server struct{ Upstream, Addr string }
+
+// A Route holds both ends of a Conn.
+type Route struct {
+	Local  netip.Addr // the address to which the client has connected; zero for an event stream
+	Server Server
 }
 
-// Add registers a WebSocket whose client has connected to local.
-func (s *Set) Add(c Conn, local netip.Addr) {
+// A Set holds open WebSockets. The zero value is ready to use, and its methods are safe for concurrent use.
+type Set struct {
+	mu     sync.Mutex
+	routes map[Conn]Route
+}
+
+// Add registers a WebSocket.
+func (s *Set) Add(c Conn, route Route) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.localAddrs == nil {
-		s.localAddrs = map[Conn]netip.Addr{}
+	if s.routes == nil {
+		s.routes = map[Conn]Route{}
 	}
-	s.localAddrs[c] = local
+	s.routes[c] = route
 }
 
 // Remove undoes Add.
 func (s *Set) Remove(c Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.localAddrs, c)
-	if len(s.localAddrs) == 0 {
-		s.localAddrs = nil // a map never shrinks
+	delete(s.routes, c)
+	if len(s.routes) == 0 {
+		s.routes = nil // a map never shrinks
 	}
 }
 
 // SelectByLocalAddr returns the WebSockets whose clients have connected to one of addrs, in no particular order.
-func (s *Set) SelectByLocalAddr(addrs []netip.Addr) (selected []Conn) {
+func (s *Set) SelectByLocalAddr(addrs []netip.Addr) []Conn {
+	return s.selectConns(func(r Route) bool { return slices.Contains(addrs, r.Local) })
+}
+
+// SelectByServer returns the WebSockets and event streams of some addresses in some upstreams, in no particular order.
+func (s *Set) SelectByServer(upstreams, addrs []string) []Conn {
+	return s.selectConns(func(r Route) bool {
+		return slices.Contains(addrs, r.Server.Addr) && slices.Contains(upstreams, r.Server.Upstream)
+	})
+}
+
+func (s *Set) selectConns(isSelected func(Route) bool) (selected []Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c, local := range s.localAddrs {
-		if slices.Contains(addrs, local) {
+	for c, route := range s.routes {
+		if isSelected(route) {
 			selected = append(selected, c)
 		}
 	}
