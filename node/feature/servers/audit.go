@@ -23,12 +23,18 @@ func describeEdit(a *admin.Action, _ admin.Params, edit ServerEdit) {
 	if edit.AdminState != nil {
 		details = append(details, "admin_state="+*edit.AdminState)
 	}
+	if edit.UntilGone {
+		details = append(details, "until_gone")
+	}
 	a.Details = strings.Join(details, " ")
 	a.Reason = cmp.Or(a.Reason, edit.Reason)
 }
 
 func describeReset(a *admin.Action, p admin.Params, _ admin.None) {
 	a.Target = strings.TrimSpace(a.Target + " " + p["server"])
+	if onlyAbsent, _ := p.Bool("absent"); onlyAbsent {
+		a.Details = "absent addresses"
+	}
 }
 
 func (svc *Service) describeUndo(a *admin.Action, p admin.Params, _ admin.None) {

@@ -1,6 +1,8 @@
 package servers
 
 import (
+	"context"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
@@ -15,14 +17,18 @@ import (
 // clusterAPI is the part of cluster.Cluster that the feature uses.
 type clusterAPI interface {
 	Config() *config.Cluster
+	Context() context.Context
+	Go(name string, f func())
 	HasOpenedPorts() bool
 	Departure(id state.NodeID) consensus.Departure
+	RunsCommittedConfig() bool
 	State() *state.State
 }
 
 // syncerAPI is the part of statesync.Syncer that the feature uses.
 type syncerAPI interface {
 	DNSProblems() []string
+	HasCurrentAnswers(key config.UpstreamKey) bool
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.

@@ -53,11 +53,7 @@ func (svc *Service) EditServer(ctx context.Context, w admin.WriteOptions, name, 
 			changes = append(changes, change)
 		}
 		if c.AdminState != nil {
-			kind := state.AdminState(*c.AdminState)
-			if kind == "none" {
-				kind = state.AdminStateNone
-			}
-			change, err := e.setAdminState(server, kind, c.Reason)
+			change, err := e.editAdminState(server, &c)
 			if err != nil {
 				return nil, err
 			}
@@ -75,6 +71,17 @@ func (svc *Service) EditServer(ctx context.Context, w admin.WriteOptions, name, 
 		w.IfMatch = []string{etag}
 		return svc.editUpstream(ctx, w, name, plan)
 	})
+}
+
+// editAdminState returns the change that c.AdminState asks for.
+func (e *upstreamEditor) editAdminState(server string, c *ServerEdit) (state.Change, error) {
+	switch {
+	case c.UntilGone:
+		return e.drainUntilGone(server, c.Reason)
+	case *c.AdminState == "none":
+		return e.setAdminState(server, state.AdminStateNone, c.Reason)
+	}
+	return e.setAdminState(server, state.AdminState(*c.AdminState), c.Reason)
 }
 
 // joinChanges combines a list of state changes into one. It flattens inner batches, because a state.Batch cannot

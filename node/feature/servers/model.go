@@ -95,6 +95,8 @@ type ServerEdit struct {
 	// AdminState is the new state (up, drain or down), "none" to clear it, or nil to keep it.
 	AdminState *string `json:"admin_state,omitempty"`
 	Reason     string  `json:"reason,omitempty"` // reason for the new admin state
+	// UntilGone, with the admin state drain, ends the drain of a discovered address once discovery no longer lists it.
+	UntilGone bool `json:"until_gone,omitempty"`
 }
 
 // ServerChangeRecord is a committed server change in the history.

@@ -25,6 +25,11 @@ type Override struct {
 	// Inactive means that the configuration lacks the server or upstream. The override applies again if the
 	// configuration adds it back.
 	Inactive bool `json:"inactive,omitempty"`
+	// Absent means that this is the admin state of an address that none of the upstream's names has now. It applies again if the
+	// address returns.
+	Absent bool `json:"absent,omitempty"`
+	// UntilGone means that the drain ends when the address leaves discovery.
+	UntilGone bool `json:"until_gone,omitempty"`
 }
 
 // ResetResult is the result of ResetEndpoint.
@@ -49,6 +54,9 @@ func (o *Override) Summary() string {
 	if o.AdminState != "" {
 		words = append(words, "admin state "+o.AdminState)
 	}
+	if o.UntilGone {
+		words = append(words, "until gone")
+	}
 	return strings.Join(words, " ")
 }
 
@@ -72,12 +80,18 @@ func (o *Override) String() string {
 // maxAddedServersListed limits the added servers that DescribeOverrides lists: automation may have added thousands.
 const maxAddedServersListed = 20
 
-// DescribeOverrides returns a line for each active override.
+// resetAbsentCommand clears the admin states of absent addresses.
+const resetAbsentCommand = `"weir upstream reset --absent"`
+
+// DescribeOverrides returns a line for each active override, and one for all absent addresses.
 func DescribeOverrides(list []Override) (lines []string) {
-	added := 0
+	var added, absent int
 	for i := range list {
 		o := &list[i]
-		if o.Inactive {
+		if o.Absent {
+			absent++
+		}
+		if o.Inactive || o.Absent {
 			continue
 		}
 		if o.Added && o.File == "" {
@@ -90,6 +104,12 @@ func DescribeOverrides(list []Override) (lines []string) {
 	}
 	if added > maxAddedServersListed {
 		lines = append(lines, fmt.Sprintf(`%d more added servers; "weir upstream list" shows all`, added-maxAddedServersListed))
+	}
+	switch {
+	case absent == 1:
+		lines = append(lines, "1 address that is absent from discovery has an admin state; "+resetAbsentCommand+" clears it")
+	case absent > 1:
+		lines = append(lines, fmt.Sprintf("%d addresses that are absent from discovery have an admin state; %s clears them", absent, resetAbsentCommand))
 	}
 	return lines
 }

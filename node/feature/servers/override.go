@@ -3,14 +3,19 @@ package servers
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/statesync/overlay"
@@ -68,6 +73,7 @@ func runtimeChanges(s *state.State, names serverNames) (list []Override) {
 				Added:      a.Added != nil,
 				Removed:    a.Removed,
 				AdminState: string(a.AdminState),
+				UntilGone:  isUntilGone(a.AdminState, a.Reason),
 			}
 			if a.Added != nil {
 				params := a.Added.NonDefaultParams()
@@ -107,6 +113,7 @@ func annotateWithConfigFile(changes []Override, upstreams []*config.Upstream) []
 		o.File = ""
 		o.Position = ""
 		o.Inactive = false
+		o.Absent = o.Absent && u != nil && line == nil && hasNames(u)
 		switch {
 		case u == nil:
 			o.Inactive = true
@@ -119,6 +126,7 @@ func annotateWithConfigFile(changes []Override, upstreams []*config.Upstream) []
 			o.File = strings.TrimSpace(string(config.AppendServerLine(nil, &configured)))
 		default:
 			o.Inactive = !o.Added && !isResolvedAddrAdminState(&o, u)
+			o.Absent = o.Absent && (!o.Inactive || strings.HasPrefix(o.Server, ServerIDPrefix)) // the history may have lost the address
 		}
 		list = append(list, o)
 	}
@@ -132,24 +140,83 @@ func annotateWithConfigFile(changes []Override, upstreams []*config.Upstream) []
 // one of u's host names may resolve to.
 func isResolvedAddrAdminState(o *Override, u *config.Upstream) bool {
 	_, err := netip.ParseAddrPort(o.Server)
-	return err == nil && !o.Removed && o.Parameters == nil && o.ID == FormatServerID(upstream.NewServerID(u.Key(), o.Server)) &&
-		(u.Resolver != nil || slices.ContainsFunc(u.Servers, func(s config.UpstreamServer) bool { return s.HasHostname() }))
+	return err == nil && o.setsOnlyAdminState() && o.ID == FormatServerID(upstream.NewServerID(u.Key(), o.Server)) && hasNames(u)
+}
+
+func (o *Override) setsOnlyAdminState() bool { return !o.Added && !o.Removed && o.Parameters == nil }
+
+// hasNames reports whether u has servers with a host name, or may get some at run time.
+func hasNames(u *config.Upstream) bool {
+	return u.Resolver != nil || slices.ContainsFunc(u.Servers, func(s config.UpstreamServer) bool { return s.HasHostname() })
 }
 
 // overrides returns the runtime changes of servers, compared with the active configuration.
 func (svc *Service) overrides() []Override {
-	return annotateWithConfigFile(runtimeChanges(svc.cluster.State(), svc.serverNames()), svc.balancer.UpstreamConfigs())
+	return annotateWithConfigFile(svc.runtimeChanges(), svc.balancer.UpstreamConfigs())
 }
+
+// runtimeChanges is like the function runtimeChanges. It also marks the admin states without a peer as absent.
+func (svc *Service) runtimeChanges() []Override {
+	changes := runtimeChanges(svc.cluster.State(), svc.serverNames())
+	listed := map[string]map[state.ServerID]bool{}
+	for i := range changes {
+		o := &changes[i]
+		if !o.setsOnlyAdminState() {
+			continue
+		}
+		if listed[o.Upstream] == nil {
+			listed[o.Upstream] = svc.listedAddresses(config.UpstreamKey(o.Upstream))
+		}
+		id, _ := strconv.ParseUint(o.ID, 16, 64) // from FormatServerID
+		o.Absent = !listed[o.Upstream][state.ServerID(id)]
+	}
+	return changes
+}
+
+// A starting node waits for its first lookups before it calls an address absent in the log.
+const (
+	firstLookupTimeout      = 5 * time.Second
+	firstLookupPollInterval = 20 * time.Millisecond
+)
 
 // ConfigChanged implements admin.ConfigListener. It logs the runtime changes that override the configuration.
 func (svc *Service) ConfigChanged(cfg *config.Config) {
-	for _, line := range OverrideWarnings(runtimeChanges(svc.cluster.State(), svc.serverNames()), cfg) {
-		svc.env.Log.Logf(errorlog.Warn, 0, "%s", line)
+	number := svc.numConfigs.Add(1)
+	logOverrides := func() {
+		for _, line := range OverrideWarnings(svc.runtimeChanges(), cfg) {
+			svc.env.Log.Logf(errorlog.Warn, 0, "%s", line)
+		}
 	}
+	unresolved := map[config.UpstreamKey]bool{}
+	for _, o := range annotateWithConfigFile(svc.runtimeChanges(), cfg.Upstreams()) {
+		if o.Absent {
+			unresolved[config.UpstreamKey(o.Upstream)] = true
+		}
+	}
+	isResolved := func() bool {
+		maps.DeleteFunc(unresolved, func(key config.UpstreamKey, _ bool) bool { return svc.syncer.HasCurrentAnswers(key) })
+		return len(unresolved) == 0
+	}
+	if isResolved() {
+		logOverrides()
+		return
+	}
+	ctx := svc.cluster.Context()
+	svc.cluster.Go("override warnings", func() {
+		waitCtx, cancel := context.WithTimeout(ctx, firstLookupTimeout)
+		defer cancel()
+		for done := false; !done; {
+			done = isResolved()
+			done = !tick.Sleep(waitCtx, firstLookupPollInterval) || done // meanwhile the balancer gets the answers
+		}
+		if ctx.Err() == nil && svc.numConfigs.Load() == number {
+			logOverrides()
+		}
+	})
 }
 
 // OverridesFromDataDir returns the runtime changes in the data directory of a node that is not running, or nil if it cannot
-// be read.
+// be read. None is marked as absent.
 func OverridesFromDataDir(dataDir string) []Override {
 	s, history, err := consensus.ReadLastGoodState(dataDir)
 	if err != nil {
@@ -158,9 +225,19 @@ func OverridesFromDataDir(dataDir string) []Override {
 	return runtimeChanges(s, namesFromHistory(history))
 }
 
-// OverrideWarnings returns a warning for each runtime change that overrides cfg.
+// maxAddressesLogged limits the warnings about single addresses. Without a running weir, it is unknown which are absent.
+const maxAddressesLogged = 20
+
+// OverrideWarnings returns the warnings about the runtime changes that override cfg.
 func OverrideWarnings(changes []Override, cfg *config.Config) []string {
-	lines := DescribeOverrides(annotateWithConfigFile(changes, cfg.Upstreams()))
+	all := annotateWithConfigFile(changes, cfg.Upstreams())
+	isAddress := func(o Override) bool { return o.setsOnlyAdminState() && o.File == "" && !o.Inactive && !o.Absent }
+	others := slices.DeleteFunc(slices.Clone(all), isAddress)
+	lines := DescribeOverrides(all)
+	if n := len(all) - len(others); n > maxAddressesLogged {
+		summary := fmt.Sprintf("%d addresses have an admin state; %s clears those that are absent from discovery", n, resetAbsentCommand)
+		lines = append(DescribeOverrides(others), summary)
+	}
 	for i := range lines {
 		lines[i] = "runtime change overrides the configuration: " + lines[i]
 	}
@@ -170,8 +247,11 @@ func OverrideWarnings(changes []Override, cfg *config.Config) []string {
 	return lines
 }
 
-// resetOverrides removes the overrides of an upstream, or of one server or address if server is not empty.
-func (svc *Service) resetOverrides(ctx context.Context, w admin.WriteOptions, name, server string) (total ResetResult, err error) {
+// resetOverrides removes the overrides of an upstream, or of one server or address if server is not empty. onlyAbsent limits
+// that to the admin states of absent addresses.
+func (svc *Service) resetOverrides(
+	ctx context.Context, w admin.WriteOptions, name, server string, onlyAbsent bool,
+) (total ResetResult, err error) {
 	total.Reset = []Override{}
 	for more := true; more; w.RequestID = admin.NewRequestID() {
 		var batch []Override
@@ -179,6 +259,9 @@ func (svc *Service) resetOverrides(ctx context.Context, w admin.WriteOptions, na
 		result, err := svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
 			s := svc.cluster.State()
 			e, list, err := svc.findOverridesToReset(s, name, server)
+			if err == nil && onlyAbsent {
+				list, err = svc.selectAbsent(name, list)
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -198,6 +281,16 @@ func (svc *Service) resetOverrides(ctx context.Context, w admin.WriteOptions, na
 		more = more && svc.env.AppliedIndex() >= result.Index // otherwise the next batch would repeat this one
 	}
 	return total, nil
+}
+
+// selectAbsent returns those of an upstream's overrides that are of absent addresses. It fails if some may only seem to be.
+func (svc *Service) selectAbsent(name string, list []Override) ([]Override, error) {
+	list = slices.DeleteFunc(list, func(o Override) bool { return !o.Absent })
+	if len(list) > 0 && !svc.knowsAddresses(config.UpstreamKey(name)) {
+		return nil, admin.Errorf(admin.Conflict, `cannot tell which addresses have left upstream %q: a lookup fails, or this node is `+
+			`starting or outdated; see "weir status"`, name)
+	}
+	return list, nil
 }
 
 // findOverridesToReset returns the overrides of an upstream, or of one of its servers or addresses. The upstream need not be configured

@@ -71,7 +71,7 @@ var (
 		Action:  "upstream.reset",
 		Mode:    admin.Write,
 		Summary: "Remove the runtime changes of an upstream, or of one of its servers",
-		Query:   []string{"server"},
+		Query:   []string{"server", "absent"},
 	}
 	OverridesEndpoint = admin.Endpoint[admin.None, []Override]{
 		Method:  "GET",
@@ -162,9 +162,7 @@ func (svc *Service) Routes() []admin.Route {
 			}
 			return svc.RemoveServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
 		}),
-		ResetEndpoint.HandleDescribed(describeReset, func(r *admin.Request, _ admin.None) (ResetResult, error) {
-			return svc.resetOverrides(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
-		}),
+		ResetEndpoint.HandleDescribed(describeReset, svc.handleReset),
 		OverridesEndpoint.Handle(func(*admin.Request, admin.None) ([]Override, error) { return svc.overrides(), nil }),
 		ChangesEndpoint.Handle(svc.handleChanges),
 		UndoEndpoint.HandleDescribed(svc.describeUndo, svc.handleUndo),
@@ -201,6 +199,14 @@ func (svc *Service) handleGet(r *admin.Request, _ admin.None) (Upstream, error) 
 		known = append(known, string(u.Key()))
 	}
 	return Upstream{}, svc.env.NotConfiguredError(admin.UnknownUpstreamError(name, known), "upstream", name)
+}
+
+func (svc *Service) handleReset(r *admin.Request, _ admin.None) (ResetResult, error) {
+	onlyAbsent, err := r.Params.Bool("absent")
+	if err != nil {
+		return ResetResult{}, err
+	}
+	return svc.resetOverrides(r.Context(), r.Write, r.Params["upstream"], r.Params["server"], onlyAbsent)
 }
 
 // maxChangesLimit is the maximum of the parameter "limit" of ChangesEndpoint. Without it, all changes are listed.

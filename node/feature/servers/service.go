@@ -5,6 +5,7 @@
 //	etag.go       entity tags and conditional writes
 //	history.go    recent changes and undo; historylines.go reconstructs the servers before and after a change
 //	override.go   runtime changes compared with the configuration file, and reset
+//	untilgone.go  drains that end when their address leaves discovery
 //	status.go     the upstreams as this node sees them
 //	states.go     the states of the servers on all nodes; search.go adds counters and pages
 //	usage.go      whether the cluster still uses a server; usage_node.go has each node's part
@@ -13,11 +14,14 @@ package servers
 
 import (
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/store"
 )
 
 // Service implements the feature. It is safe for concurrent use.
@@ -33,6 +37,9 @@ type Service struct {
 	rolls         rollTracker
 	usageQuery    *admin.Query[usageRequest, nodeUsage]
 	etags         etagCache
+	store         *store.Store
+	listedQuery   *admin.Query[listedRequest, []state.Target]
+	numConfigs    atomic.Uint64 // counts the calls of ConfigChanged
 	viewQuery     *admin.Query[admin.None, PeerHealthView]
 	countersQuery *admin.Query[url.Values, nodeServerCounters]
 }
@@ -40,6 +47,8 @@ type Service struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env) *Service {
 	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer}
+	svc.store = env.Cluster.Store()
+	svc.listedQuery = admin.NewQuery(env, "listed-addresses", svc.localListed)
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)
 	svc.countersQuery = admin.NewPathQuery(env, "servers", svc.localServerCounters)
 	svc.usageQuery = admin.NewQuery(env, "usage", svc.localUsage)

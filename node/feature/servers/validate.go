@@ -42,8 +42,14 @@ func (e *ServerEdit) Validate() error {
 		return admin.Errorf(admin.BadRequest, `cannot change a server's address ("server") and admin state ("admin_state") in one request`)
 	case e.AdminState == nil && e.Reason != "":
 		return admin.Errorf(admin.BadRequest, `a reason ("reason") in the request body requires an admin state ("admin_state")`)
+	case e.UntilGone && (e.AdminState == nil || *e.AdminState != "drain"):
+		return admin.Errorf(admin.BadRequest, `"until_gone" requires the admin state drain`)
 	}
-	if err := admin.ValidatePrintable("reason", e.Reason, admin.MaxChangeReasonLen); err != nil {
+	maxReasonLen := admin.MaxChangeReasonLen
+	if e.UntilGone {
+		maxReasonLen -= len(untilGoneMarker + ": ")
+	}
+	if err := admin.ValidatePrintable("reason", e.Reason, maxReasonLen); err != nil {
 		return err
 	}
 	return validateServer(e.Server, &e.Parameters)
