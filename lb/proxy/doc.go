@@ -26,7 +26,7 @@
 //	upload.go        the goroutine that sends it
 //	lifecycle.go     how the two directions of an exchange end
 //	incoming.go      reading the response body
-//	sticky.go        sticky sessions
+//	sticky.go        sticky sessions; roll.go identifies the clients that a roll moves
 //	target.go        finding the upstream for a request
 //	probe.go         health check requests
 //	explain.go       tracing the choice of peer
@@ -43,5 +43,5 @@
 //	redirect.go  rewriting Location and Refresh
 //	cookie.go    rewriting Set-Cookie
 //	tunnel.go    WebSocket and other upgraded connections; tunnelcopy.go relays those of HTTP/2 and HTTP/3 clients
-//	websocket.go closing a WebSocket in tunnelcopy.go with a Close frame
+//	websocket.go closing a WebSocket in tunnelcopy.go with a Close frame; eventstream.go ends an event stream
 package proxy

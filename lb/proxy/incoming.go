@@ -27,6 +27,9 @@ func (x *upstreamFetch) acceptResponse() {
 	if x.body.upload != nil && x.isTwoWay() {
 		x.beginTwoWay()
 	}
+	if p.Length < 0 {
+		x.trackEventStream()
+	}
 }
 
 // singletonResponseHeaders are the response headers of which nginx uses only the first.

@@ -98,6 +98,9 @@ func (x *upstreamFetch) lookupStickyPeer() {
 	x.Pool.BindSticky(&x.PickArgs, &x.stickyState, x.stickyID, x.wallTime().Unix())
 	x.stickyLookupAt = x.Now
 	x.leftForStickyPeer = false
+	if x.Pool.HasRoll() {
+		x.identifyClient()
+	}
 	if x.Pool.HasOutage() {
 		x.preferReturnedStickyPeer()
 	}

@@ -29,7 +29,7 @@ func (p *Pool) choose(a *PickArgs) (c choice) {
 	}
 	if g, i := p.selectPeer(a); i >= 0 {
 		c = choice{peer: &g.peers[i], group: g, index: i, progress: a.pickProgress}
-		c.isBound = a.IsStickyTo(c.peer) || p.hashes()
+		c.isBound = a.IsStickyTo(c.peer) || p.hashes() || p.movesForRoll(a)
 	}
 	a.pickProgress = before
 	return c

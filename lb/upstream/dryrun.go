@@ -9,6 +9,7 @@ func (p *Pool) CloneForDryRun() *Pool {
 	defer p.shared.mu.Unlock()
 	next := *p
 	next.shared = &sharedPoolState{nextSlowStartStep: p.shared.nextSlowStartStep}
+	p.shared.copyRollTo(next.shared)
 	next.method = newMethod(&p.methodConfig, p.defaultHashMapping, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	next.primary = p.primary.deepCopy(next.shared)
 	if p.backup != nil {

@@ -33,6 +33,8 @@ type PickArgs struct {
 	countedStickyMiss        bool  // the request has been counted as one that did not get its sticky server
 	stickyMissCause          stickymiss.Cause
 
+	clientHash uint64 // see AddToClientHash
+
 	sharedAt int64     // when a sharedPeer counted the attempt, or 0
 	borrower *borrower // set between Pick and WaitForPeer
 	pickProgress

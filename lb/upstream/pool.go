@@ -121,6 +121,8 @@ type sharedPoolState struct {
 	outage      atomic.Pointer[outage] // nil unless all peers have failed, now or recently; written under the lock
 	peerChecker PeerChecker
 
+	roll atomic.Pointer[rollState] // nil unless a roll is running
+
 	// activeRecords holds the active pool's peer records by identity. It and hasDuplicateServerLines are used to build
 	// the next pool. Only TakeOver changes them, and its caller must prevent concurrent builds.
 	activeRecords           map[peerIdentity]*peerRecord
@@ -295,6 +297,11 @@ func (p *Pool) choosePeer(a *PickArgs) (*peerGroup, int) {
 			return p.primary, 0
 		}
 		return p.primary, p.primary.pickSticky(a, now) // A draining peer still accepts its sticky requests.
+	}
+	if a.hasStickyServer() && p.HasRoll() {
+		if i := p.chooseForRoll(a, now); i >= 0 {
+			return p.primary, i
+		}
 	}
 	g := p.group(a.usingBackups)
 	if a.hasStickyServer() && !p.sticky.SkipsBackups {
