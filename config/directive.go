@@ -176,6 +176,7 @@ func allSpecs() []directiveSpec {
 		mainDirectives(), serverDirectives(), locationDirectives(), requestDirectives(), logDirectives(), resolverDirectives(),
 		tlsDirectives(), ocspDirectives(), sslCommandDirectives(), acmeDirectives(), http2Directives(), http3Directives(),
 		rewriteDirectives(), mapDirectives(), geoDirectives(), geoIPDirectives(), splitClientsDirectives(), keyvalDirectives(), browserDirectives(),
+		stickyUpstreamDirectives(),
 		realIPDirectives(), accessDirectives(), authDirectives(), limitDirectives(), subrequestDirectives(),
 		staticDirectives(), autoindexDirectives(), mp4Directives(), errorPageDirectives(), filterDirectives(), userIDDirectives(),
 		proxyDirectives(), grpcDirectives(), tunnelDirectives(), cgiDirectives(),

@@ -9,18 +9,19 @@ type HTTP struct {
 	GeoIPSettings
 	KeyvalSettings
 
-	Servers      []*Server
-	Upstreams    []*Upstream
-	Maps         []*Map
-	Geos         []*Geo
-	SplitClients []*SplitClients
-	Matches      []*Match     // match blocks for health checks
-	LogFormats   []*LogFormat // the predefined "combined" format first, then the configured ones
-	CachePaths   []*CachePath
-	JWTVariables []JWTVariable
-	LimitZones   []*LimitZone
-	Trace        RequestTraceSettings
-	Stream       StreamSettings // stream block only
+	Servers         []*Server
+	Upstreams       []*Upstream
+	Maps            []*Map
+	Geos            []*Geo
+	SplitClients    []*SplitClients
+	StickyUpstreams []*StickyUpstream
+	Matches         []*Match     // match blocks for health checks
+	LogFormats      []*LogFormat // the predefined "combined" format first, then the configured ones
+	CachePaths      []*CachePath
+	JWTVariables    []JWTVariable
+	LimitZones      []*LimitZone
+	Trace           RequestTraceSettings
+	Stream          StreamSettings // stream block only
 
 	StickyKeys        []StickyKey // keys for sticky cookies; only the first is used to encrypt
 	StickyAcceptNginx TriStateFlag

@@ -28,6 +28,9 @@ type Upstream struct {
 	StickyAcceptNginx TriStateFlag // sticky sessions also accept the server IDs that nginx generates; FlagDefault inherits from the http block
 	NoStickyBackup    bool         // sticky_backup off: clients of backup servers return to the primary servers
 
+	// IngressNginxBackend is the name that ingress-nginx has for the upstream, if its affinity cookies are valid.
+	IngressNginxBackend string
+
 	// DrainRemoved is how long a server that discovery no longer lists is kept for its sticky clients.
 	DrainRemoved time.Duration
 

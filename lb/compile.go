@@ -130,6 +130,7 @@ func (c *compiler) compileHTTPServers(h *config.HTTP) error {
 	if err := c.compileUpstreams(h.Upstreams); err != nil {
 		return err
 	}
+	c.compileStickyUpstreams()
 	if err := c.openCaches(h); err != nil {
 		return err
 	}

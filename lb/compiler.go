@@ -48,6 +48,7 @@ type compiler struct {
 	secretReplacer               *strings.Replacer                     // see site.Location
 	proxyEnv                     proxy.CompileEnv
 	pendingHealthChecks          []pendingHealthCheck
+	stickyUpstreams              []*proxy.StickyUpstream
 	oldSessionZones              map[string]*stickyLearnZone // sticky learn zones of the active generation
 	oldLimitZones                limit.Zones
 	apiPath                      string // path of the current server's first api location, or ""

@@ -2,10 +2,12 @@ package lb
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/sticky"
 )
 
@@ -61,8 +63,10 @@ func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 		out.Keys = &c.b.stickyKeys.activeKeys
 		out.AcceptPlaintextIDs = c.stickyAcceptMode(u) == config.FlagOn
 		if c.stickyAcceptMode(u) != config.FlagOff {
-			out.PlaintextTransition = c.b.stickyKeys.plaintextTransitionOf(u.Key())
+			out.PlaintextTransition = c.b.stickyKeys.plaintextTransitionOf(u.Key(), sticky.IDLifetime(conf.Cookie.Expires))
+			out.KeepsPlaintext = c.b.stickyKeys.keepsPlaintext
 		}
+		out.IngressNginxBackend = u.IngressNginxBackend
 		out.AwaitCookieKey = c.b.stickyKeys.awaitMissingKey
 		for name := range strings.FieldsFuncSeq(conf.Cookie.From, func(c rune) bool { return c == ',' }) {
 			out.OtherUpstreams = append(out.OtherUpstreams, config.UpstreamKeyOf(config.InHTTP, name))
@@ -89,15 +93,43 @@ func (c *compiler) stickyAcceptMode(u *config.Upstream) config.TriStateFlag {
 }
 
 // sessionTable returns the session table of u's sticky learn zone, reusing that of the active configuration if the zone
-// still belongs to the same upstream.
+// still belongs to the same upstream, perhaps under a new name.
 func (c *compiler) sessionTable(u *config.Upstream) *sticky.Table {
 	l := &u.Sticky.Learn
 	s := &stickyLearnZone{conf: l, upstream: u.Key()}
-	if before := c.oldSessionZones[l.Zone]; before != nil && before.upstream == u.Key() {
+	if before := c.oldSessionZones[l.Zone]; before != nil && (before.upstream == u.Key() || !c.hasUpstream(before.upstream)) {
 		s.sessions = before.sessions
 	} else {
 		s.sessions = sticky.NewTable(l.Size, l.Timeout)
 	}
 	c.g.sessionZones[l.Zone] = s
 	return s.sessions
+}
+
+func (c *compiler) hasUpstream(key config.UpstreamKey) bool {
+	return slices.ContainsFunc(c.g.conf.Upstreams(), func(u *config.Upstream) bool { return u.Key() == key })
+}
+
+// declareStickyUpstreams declares the variables of the sticky_upstream directives. Their upstreams are compiled later.
+func (c *compiler) declareStickyUpstreams(all []*config.StickyUpstream) {
+	for _, conf := range all {
+		v, err := proxy.NewStickyUpstream(c.g.varTable, conf)
+		if err != nil {
+			c.addError(err)
+			continue
+		}
+		c.stickyUpstreams = append(c.stickyUpstreams, v)
+	}
+}
+
+func (c *compiler) compileStickyUpstreams() {
+	find := func(name string) *proxy.Target {
+		if z := c.g.upstreams[config.UpstreamKeyOf(config.InHTTP, name)]; z != nil {
+			return z.proxyTarget
+		}
+		return nil
+	}
+	for _, v := range c.stickyUpstreams {
+		c.addError(v.Compile(find))
+	}
 }

@@ -20,6 +20,8 @@ const (
 	stickyKeyQueryInterval = time.Second
 	// maxStickyKeyQueries limits the keys queried per stickyKeyQueryInterval, so that forged key IDs cannot overload the cluster.
 	maxStickyKeyQueries = 8
+	// plaintextOverlap is how long the instances that a new cluster replaces may still serve.
+	plaintextOverlap = 10 * time.Minute
 )
 
 // stickyKeys holds the keys that encrypt sticky cookies, across reloads: the generated keys and those from sticky_key
@@ -31,6 +33,7 @@ type stickyKeys struct {
 	tasks      *task.Supervisor
 
 	plainCookies atomic.Pointer[plainCookiePolicy] // may be nil
+	firstKeyAt   atomic.Int64                      // in Unix seconds; 0 unless AcceptPlainStickyCookiesFrom was called
 	// wasReplacedWithoutKeys marks the old process of an upgrade that has issued unencrypted cookies. It may get keys from the new one.
 	wasReplacedWithoutKeys atomic.Bool
 
@@ -80,13 +83,29 @@ func (b *Balancer) SetPlainStickyCookies(until map[config.UpstreamKey]time.Time,
 	b.stickyKeys.plainCookies.Store(&plainCookiePolicy{until: until, issues: issue})
 }
 
-// plaintextTransitionOf returns an upstream's sticky.Config.PlaintextTransition.
-func (k *stickyKeys) plaintextTransitionOf(key config.UpstreamKey) func(now int64) (accepts, issues bool) {
+// AcceptPlainStickyCookiesFrom makes all upstreams, also future ones, accept unencrypted sticky cookies for one lifetime from the time at
+// which a new cluster has replaced instances without keys. The zero time ends that.
+func (b *Balancer) AcceptPlainStickyCookiesFrom(t time.Time) {
+	b.stickyKeys.firstKeyAt.Store(max(t.Unix(), 0))
+}
+
+// keepsPlaintext implements sticky.Config.KeepsPlaintext.
+func (k *stickyKeys) keepsPlaintext(now int64) bool {
+	return k.isFirstKeyYoungerThan(plaintextOverlap, now)
+}
+
+func (k *stickyKeys) isFirstKeyYoungerThan(age time.Duration, now int64) bool {
+	at := k.firstKeyAt.Load()
+	return at != 0 && now <= at+int64(age/time.Second)
+}
+
+// plaintextTransitionOf returns the sticky.Config.PlaintextTransition of an upstream whose cookies have a lifetime.
+func (k *stickyKeys) plaintextTransitionOf(key config.UpstreamKey, lifetime time.Duration) func(now int64) (accepts, issues bool) {
 	return func(now int64) (accepts, issues bool) {
 		if policy := k.plainCookies.Load(); policy != nil && now <= policy.until[key].Unix() {
 			return true, policy.issues
 		}
-		return k.wasReplacedWithoutKeys.Load(), false
+		return k.wasReplacedWithoutKeys.Load() || k.isFirstKeyYoungerThan(plaintextOverlap+lifetime, now), false
 	}
 }
 

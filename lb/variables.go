@@ -35,6 +35,7 @@ func (c *compiler) compileVariables(h *config.HTTP) error {
 	c.oidcVariables = oidc.NewVariables(t)
 	c.jwtVariables = access.NewJWTVariables(t)
 	c.addError(c.jwtVariables.Declare(h.JWTVariables))
+	c.declareStickyUpstreams(h.StickyUpstreams)
 	return c.compileVariableBlocks(h)
 }
 

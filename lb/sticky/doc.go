@@ -3,8 +3,10 @@
 // and never reads a clock.
 //
 //	policy.go   an upstream's [Policy], which reads and writes sticky IDs
+//	backend.go  the [Backend], which identifies a server's process in any upstream
+//	identify.go finds the server that has the backend of a sticky ID
 //	key.go      keys and the [KeyRing]
-//	token.go    the format of encrypted, authenticated sticky IDs
+//	token.go    the format of encrypted, authenticated sticky IDs; nonce.go adds their backend
 //	table.go    the [Table] of learned application sessions, ordered by lru.go
 //	updates.go  the changes of a table that go to other nodes
 //	saved.go    a table's encoding for the new process of a binary upgrade

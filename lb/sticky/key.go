@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"golang.org/x/crypto/chacha20poly1305"
+	"golang.org/x/crypto/xts"
 )
 
 // KeySize is the length of a sticky key in bytes.
@@ -40,11 +41,12 @@ type KeyRing struct {
 	activeIndex int // index in keys of the key used for encryption
 }
 
-// ringKey is a key with its cipher initialized.
+// ringKey is a key with its ciphers initialized.
 type ringKey struct {
-	id    uint16
-	state KeyState
-	aead  cipher.AEAD
+	id          uint16
+	state       KeyState
+	aead        cipher.AEAD
+	nonceCipher *xts.Cipher
 }
 
 // NewKeyRing returns a ring of the given keys. Exactly one must be active, and their IDs must be unique.
@@ -58,13 +60,17 @@ func NewKeyRing(list []Key) (*KeyRing, error) {
 		if err != nil {
 			return nil, fmt.Errorf("sticky key %d: %w", list[i].ID, err)
 		}
+		nonceCipher, err := newNonceCipher(&list[i].Secret)
+		if err != nil {
+			return nil, fmt.Errorf("sticky key %d: %w", list[i].ID, err)
+		}
 		if list[i].State == KeyActive {
 			if k.activeIndex >= 0 {
 				return nil, errors.New("more than one sticky key is active")
 			}
 			k.activeIndex = i
 		}
-		k.keys = append(k.keys, ringKey{id: list[i].ID, state: list[i].State, aead: aead})
+		k.keys = append(k.keys, ringKey{id: list[i].ID, state: list[i].State, aead: aead, nonceCipher: nonceCipher})
 	}
 	if k.activeIndex < 0 {
 		return nil, errors.New("no sticky key is active")

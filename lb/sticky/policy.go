@@ -1,7 +1,6 @@
 package sticky
 
 import (
-	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -54,13 +53,20 @@ type Config struct {
 	OtherUpstreams []config.UpstreamKey
 	// OwnIDs maps the IDs that the servers have in OtherUpstreams to those in this one.
 	OwnIDs func() map[ServerID]ServerID
+	// Backends lets a client stay with its backend when the ID of its server changes. It may be nil.
+	Backends Backends
+	// IngressNginxBackend is the name that ingress-nginx has for the upstream, if its cookies are valid.
+	IngressNginxBackend string
+	// KeepsPlaintext reports whether, at a time in Unix seconds, a client that presents a plaintext ID gets one back, because it may
+	// still reach an instance without keys. It may be nil.
+	KeepsPlaintext func(now int64) bool
 }
 
 // Policy is a Config with precomputed values.
 type Policy struct {
 	Config
-	aad               []byte   // additional authenticated data for encrypted IDs
-	otherAADs         [][]byte // the same for OtherUpstreams
+	scope             scope
+	otherAADs         [][]byte // the additional authenticated data of OtherUpstreams
 	lifetimeSeconds   int64    // how long an encrypted ID is valid
 	reissueAgeSeconds int64
 }
@@ -68,6 +74,9 @@ type Policy struct {
 // NewPolicy returns the policy of an upstream.
 func NewPolicy(s Config, upstream config.UpstreamKey) Policy {
 	lifetime := IDLifetime(s.Lifetime)
+	if s.Backends == nil {
+		s.Backends = noBackends{}
+	}
 	var otherAADs [][]byte
 	for _, other := range s.OtherUpstreams {
 		otherAADs = append(otherAADs, aeadAdditionalData(other, s.CookieName))
@@ -75,7 +84,7 @@ func NewPolicy(s Config, upstream config.UpstreamKey) Policy {
 	return Policy{
 		otherAADs:         otherAADs,
 		Config:            s,
-		aad:               aeadAdditionalData(upstream, s.CookieName),
+		scope:             newScope(upstream, s.CookieName),
 		lifetimeSeconds:   int64(lifetime / time.Second),
 		reissueAgeSeconds: int64(lifetime / (maxStickyIDLifetime / stickyIDReissueAge) / time.Second),
 	}
@@ -104,6 +113,7 @@ type Peers interface {
 type State struct {
 	clientStickyID       []byte
 	server               ServerID     // the server ID decrypted from clientStickyID; 0 for a plaintext sticky ID
+	keepsPlaintext       bool         // see Config.KeepsPlaintext
 	canReuseCookieValue  bool         // the client's sticky ID can be sent back unchanged if the same server is picked
 	decryptionKeyMissing bool         // this node lacks the key for clientStickyID, so the cookie is returned to the client unchanged
 	rejectReason         RejectReason // why the client's sticky ID was ignored; NumRejectReasons if there is no specific reason
@@ -128,6 +138,7 @@ func (t *State) Rejection() (reason RejectReason, rejected bool) {
 func (s *Policy) Resolve(t *State, peers Peers, value []byte, now int64) (server ServerID, plainID []byte) {
 	t.clientStickyID = nil
 	t.server = 0
+	t.keepsPlaintext = false
 	t.canReuseCookieValue = false
 	t.decryptionKeyMissing = false
 	t.rejectReason = NumRejectReasons
@@ -136,8 +147,11 @@ func (s *Policy) Resolve(t *State, peers Peers, value []byte, now int64) (server
 	}
 	switch ring := s.keyRing(); {
 	case s.Kind == Learn:
-		return s.findSession(SessionKeyOf(value), now*int64(time.Second)), nil
+		return s.currentID(s.findSession(SessionKeyOf(value), now*int64(time.Second)), Backend{}), nil
 	case ring == nil:
+		if server, _ := s.identifyPlaintext(peers, value, true); server != 0 {
+			return server, nil
+		}
 		return 0, value
 	default:
 		return s.resolveEncrypted(ring, t, peers, value, now)
@@ -145,11 +159,11 @@ func (s *Policy) Resolve(t *State, peers Peers, value []byte, now int64) (server
 }
 
 func (s *Policy) resolveEncrypted(ring *KeyRing, t *State, peers Peers, value []byte, now int64) (server ServerID, plainID []byte) {
-	o, reason, ok := s.decrypt(ring, t, value)
+	o, reason, ok := s.identify(ring, t, value, now)
 	if reason == RejectUnknownKey && !ok && s.AwaitCookieKey != nil {
 		mayExist := s.AwaitCookieKey(tokenKeyID(&t.buf))
 		if newer := s.keyRing(); newer != nil {
-			o, reason, ok = s.decrypt(newer, t, value)
+			o, reason, ok = s.identify(newer, t, value, now)
 		}
 		if reason == RejectUnknownKey && !ok && mayExist {
 			// All nodes without the key choose the same server, and the cookie is left unchanged for nodes that have it.
@@ -168,50 +182,20 @@ func (s *Policy) resolveEncrypted(ring *KeyRing, t *State, peers Peers, value []
 		t.clientStickyID = value
 		t.server = o.server
 		isFresh := age < s.reissueAgeSeconds && age > -int64(maxClockSkew/time.Second)
-		t.canReuseCookieValue = isFresh && o.keyState != KeyRetiring && !o.isOfOtherUpstream
+		backend, _ := s.Backends.Of(o.server)
+		isCurrent := o.backend == backend && !o.isOfOtherUpstream && !o.hasFormerID
+		t.canReuseCookieValue = isFresh && isCurrent && o.keyState != KeyRetiring
 		return o.server, nil
 	}
-	if reason == RejectMalformed && s.acceptsPlaintext(now) && peers.HasPlainID(value) {
-		return 0, value
+	if reason == RejectMalformed {
+		server, plainID = s.identifyPlaintext(peers, value, s.acceptsPlaintext(now))
+		if server != 0 || plainID != nil {
+			t.keepsPlaintext = plainID != nil && s.KeepsPlaintext != nil && s.KeepsPlaintext(now)
+			return server, plainID
+		}
 	}
 	t.rejectReason = reason
 	return 0, nil
-}
-
-// decrypt authenticates an ID of this upstream or of one of OtherUpstreams.
-func (s *Policy) decrypt(ring *KeyRing, t *State, value []byte) (o decryptedStickyID, reason RejectReason, ok bool) {
-	o, reason, ok = ring.decrypt(&t.buf, s.aad, value)
-	for i := 0; reason == RejectForged && i < len(s.otherAADs); i++ {
-		o, reason, ok = ring.decrypt(&t.buf, s.otherAADs[i], value)
-		if ok {
-			o.server = cmp.Or(s.OwnIDs()[o.server], o.server)
-			o.isOfOtherUpstream = true
-		}
-	}
-	return o, reason, ok
-}
-
-// NamesPeer reports whether value, a sticky ID, names one of peers. It waits for other nodes only if queryCluster is set. t is
-// scratch space, and now is in Unix seconds.
-func (s *Policy) NamesPeer(t *State, peers Peers, value []byte, now int64, queryCluster bool) bool {
-	switch ring := s.keyRing(); {
-	case s.Kind == Learn && queryCluster:
-		return peers.HasServer(s.findSession(SessionKeyOf(value), now*int64(time.Second)))
-	case s.Kind == Learn:
-		return peers.HasServer(s.Sessions.Find(SessionKeyOf(value), now*int64(time.Second)))
-	case ring == nil:
-		return peers.HasPlainID(value)
-	default:
-		o, reason, ok := s.decrypt(ring, t, value)
-		switch {
-		case ok:
-			return now-o.issuedAt <= s.lifetimeSeconds && peers.HasServer(o.server)
-		case reason == RejectUnknownKey && queryCluster && s.AwaitCookieKey != nil:
-			s.AwaitCookieKey(tokenKeyID(&t.buf))
-			return s.NamesPeer(t, peers, value, now, false)
-		}
-		return reason == RejectMalformed && s.acceptsPlaintext(now) && peers.HasPlainID(value)
-	}
 }
 
 // AppendID appends the cookie value for server, whose plaintext sticky ID is plainID: the value that the request presented if it
@@ -221,10 +205,11 @@ func (s *Policy) AppendID(dst []byte, t *State, server ServerID, plainID string,
 		return append(dst, t.clientStickyID...)
 	}
 	ring := s.keyRing()
-	if _, issuesPlaintext := s.plaintextTransition(now); ring == nil || issuesPlaintext {
+	if _, issuesPlaintext := s.plaintextTransition(now); ring == nil || issuesPlaintext || t.keepsPlaintext {
 		return append(dst, plainID...)
 	}
-	return ring.encrypt(dst, &t.buf, s.aad, server, now)
+	backend, _ := s.Backends.Of(server)
+	return ring.encrypt(dst, &t.buf, &s.scope, server, backend, now)
 }
 
 func (s *Policy) acceptsPlaintext(now int64) bool {

@@ -1,7 +1,6 @@
 package sticky
 
 import (
-	"crypto/rand"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
@@ -16,8 +15,7 @@ import (
 //
 //	version 1 | key id 2 | nonce 24 | XChaCha20-Poly1305( server 8 | key id 2 | issued 4 )
 //
-// The upstream and cookie names are the additional data, so an ID is valid only for those. Nonces are random: at 192
-// bits, key usage needs no limit.
+// The upstream and cookie names are the additional data, so the ciphertext is valid only for those. nonce.go describes the nonce.
 const (
 	tokenVersion     = 1
 	tokenHeaderSize  = 3
@@ -37,6 +35,8 @@ const (
 	stickyIDReissueAge = 12 * time.Hour
 	// maxClockSkew is how far in the future an ID's timestamp may be before the ID is reissued.
 	maxClockSkew = 5 * time.Minute
+	// maxIssuerClockLead is how far in the future the timestamp of another upstream's ID may be before the ID is rejected.
+	maxIssuerClockLead = 24 * time.Hour
 )
 
 // RejectReason says why a presented sticky ID was ignored.
@@ -46,7 +46,7 @@ type RejectReason uint8
 const (
 	RejectMalformed  RejectReason = iota // truncated, or not an encrypted ID
 	RejectUnknownKey                     // encrypted with a key that is not in the ring
-	RejectForged                         // modified, or issued for another upstream or cookie
+	RejectForged                         // modified, or issued for another cookie, or by another upstream for a backend that this one lacks
 	RejectExpired                        // the ID is older than its lifetime
 	NumRejectReasons                     // the number of reasons
 )
@@ -63,10 +63,13 @@ func (r RejectReason) String() string {
 // decryptedStickyID is the content of an encrypted ID.
 type decryptedStickyID struct {
 	server   ServerID
-	issuedAt int64 // when the sticky ID was issued, in Unix seconds
+	backend  Backend // zero if an older release has issued the ID
+	issuedAt int64   // when the sticky ID was issued, in Unix seconds
 	keyState KeyState
 
-	isOfOtherUpstream bool
+	isOfOtherUpstream     bool
+	isOfUnrelatedUpstream bool // and that is not one of Config.OtherUpstreams
+	hasFormerID           bool // it was issued for another ID than server
 }
 
 // decrypt decodes and authenticates an encrypted ID, using buf as scratch space.
@@ -93,16 +96,16 @@ func (k *KeyRing) decrypt(buf *[tokenSize]byte, aad, text []byte) (o decryptedSt
 func tokenKeyID(buf *[tokenSize]byte) uint16 { return binary.BigEndian.Uint16(buf[1:]) }
 
 // encrypt appends the encrypted ID of server to dst, using buf as scratch space.
-func (k *KeyRing) encrypt(dst []byte, buf *[tokenSize]byte, aad []byte, server ServerID, now int64) []byte {
+func (k *KeyRing) encrypt(dst []byte, buf *[tokenSize]byte, s *scope, server ServerID, b Backend, now int64) []byte {
 	key := &k.keys[k.activeIndex]
 	buf[0] = tokenVersion
 	binary.BigEndian.PutUint16(buf[1:], key.id)
-	_, _ = rand.Read(buf[tokenHeaderSize:ciphertextOffset]) // rand.Read crashes the process rather than return an error.
+	key.writeNonce(buf[tokenHeaderSize:ciphertextOffset], s, b, now)
 	plain := buf[ciphertextOffset : ciphertextOffset+plaintextSize]
 	binary.BigEndian.PutUint64(plain, uint64(server))
 	binary.BigEndian.PutUint16(plain[8:], key.id)
 	binary.BigEndian.PutUint32(plain[10:], uint32(now))
-	key.aead.Seal(plain[:0], buf[tokenHeaderSize:ciphertextOffset], plain, aad)
+	key.aead.Seal(plain[:0], buf[tokenHeaderSize:ciphertextOffset], plain, s.aad)
 	return base64.RawURLEncoding.AppendEncode(dst, buf[:])
 }
 

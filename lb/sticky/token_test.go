@@ -26,29 +26,36 @@ func FuzzEncryptedID(f *testing.F) {
 			t.Fatalf("refused as %d", why)
 		}
 		server := ServerID(number)
-		text := keys.encrypt(nil, &buf, bound, server, int64(issued))
+		where := scope{aad: bound, upstreamTag: issued % backupBit, cookieMask: number}
+		backend := NewBackend(string(value), string(bound), number%2 == 0)
+		text := keys.encrypt(nil, &buf, &where, server, backend, int64(issued))
 		o, _, ok := keys.decrypt(&buf, bound, text)
 		if !ok || o.server != server || o.issuedAt != int64(issued) || o.keyState != KeyActive {
 			t.Fatalf("%d at %d became %+v, %t", server, issued, o, ok)
+		}
+		want := nonceContent{backend: backend, upstreamTag: where.upstreamTag, issuedAt: int64(issued)}
+		if got := keys.find(tokenKeyID(&buf)).readNonce(buf[tokenHeaderSize:ciphertextOffset], &where); got != want {
+			t.Fatalf("the nonce has %+v, want %+v", got, want)
 		}
 	})
 }
 
 func BenchmarkEncryptedID(b *testing.B) {
 	keys := mustKeys(b, testKey(1, KeyActive), testKey(2, KeyRetiring))
-	aad := aeadAdditionalData("app", "srv_id")
+	where := newScope("app", "srv_id")
+	backend := NewBackend("10.0.0.1:80", "", false)
 	var buf [tokenSize]byte
-	text := keys.encrypt(nil, &buf, aad, 42, today)
+	text := keys.encrypt(nil, &buf, &where, 42, backend, today)
 	b.Run("encrypt", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			text = keys.encrypt(text[:0], &buf, aad, 42, today)
+			text = keys.encrypt(text[:0], &buf, &where, 42, backend, today)
 		}
 	})
 	b.Run("decrypt", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			keys.decrypt(&buf, aad, text)
+			keys.decrypt(&buf, where.aad, text)
 		}
 	})
 }

@@ -1,5 +1,7 @@
 package upstream
 
+import "github.com/weir-lb/weir/lb/sticky"
+
 // A backend is the process behind one or two peers. It is known by its address and port, in any upstream and however weir has found it.
 // A host name or SRV target with exactly one IPv4 and one IPv6 address is one backend with two peers. The addresses of any other name
 // may be separate machines, so each is a backend of its own.
@@ -18,4 +20,29 @@ func (s *Server) otherAddrText(addr Addr) string {
 		return s.Addrs[1].String()
 	}
 	return s.Addrs[0].String()
+}
+
+// backendName returns the name by which a client finds the backend of s at another address, or "" if s has several backends.
+func (s *Server) backendName() string {
+	switch {
+	case len(s.Addrs) > 1 && !s.isDualStack():
+		return ""
+	case s.Route != "" && !s.needsDNS():
+		return s.Route
+	}
+	return s.Name
+}
+
+// clientsFollowName reports whether a new address of s is the same backend. That of a host name with "resolve" is not, because such a
+// name lists the members of a pool.
+func (s *Server) clientsFollowName() bool {
+	return s.isDualStack() || !s.needsDNS() || (s.DNSQuery.Service != "" && !s.idHasAddress)
+}
+
+// backend returns the peer's backend as cookies and sessions refer to it.
+func (p *Peer) backend() sticky.Backend {
+	if !p.clientsFollowName {
+		return sticky.NewBackend(p.AddrText, "", p.Backup)
+	}
+	return sticky.NewBackend(p.AddrText, p.backendName, p.Backup)
 }

@@ -36,10 +36,11 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 		queueConfig:  cfg.Queue,
 		ejection:     cfg.Ejection,
 		method:       newMethod(&cfg.Method, cfg.defaultHashMapping, cfg.Rand),
-		sticky:       sticky.NewPolicy(cfg.Sticky, cfg.Key),
 
 		defaultHashMapping: cfg.defaultHashMapping,
 	}
+	cfg.Sticky.Backends = stickyBackends{p}
+	p.sticky = sticky.NewPolicy(cfg.Sticky, cfg.Key)
 	if old == nil {
 		p.shared = &sharedPoolState{nextSlowStartStep: timeNever}
 	} else {
@@ -282,6 +283,8 @@ func (g *peerGroup) initPeer(n int, upstream config.UpstreamKey, s *Server, at a
 	p.stateInputs = StateInputs{Down: s.Down, Drain: s.Drain, Terminating: s.Terminating}
 	p.drainDeadline = s.drainDeadline
 	p.hashesByAddress = s.needsDNS() && (s.DNSQuery.Service == "" || len(s.Addrs) > 1)
+	p.backendName = s.backendName()
+	p.clientsFollowName = s.clientsFollowName()
 	p.Locality = s.Locality
 	p.maxConns = zeroToNoLimit(s.MaxConns)
 	p.weight = int32(s.Weight)

@@ -5,8 +5,10 @@ import "sync/atomic"
 // peerIndex finds a group's peers by ID. It is built on the first sticky request: many upstreams have none, and a large
 // upstream whose servers change one at a time would otherwise rebuild it on every change.
 type peerIndex struct {
-	byStickyID atomic.Pointer[map[string]int32]   // index of the first peer with each sticky ID
-	byServerID atomic.Pointer[map[ServerID]int32] // index of the first peer with each server ID
+	byStickyID        atomic.Pointer[map[string]int32]   // index of the first peer with each sticky ID
+	byServerID        atomic.Pointer[map[ServerID]int32] // index of the first peer with each server ID
+	byBackend         atomic.Pointer[backendIndex]
+	byIngressNginxKey atomic.Pointer[map[string]ServerID]
 }
 
 // indexByStickyID returns the peer indexes by sticky ID. Concurrent builds are harmless.
@@ -58,6 +60,9 @@ func (g *peerGroup) prebuildIndexes(before *peerGroup) {
 	}
 	if before.idIndex.byServerID.Load() != nil {
 		g.indexByServerID()
+	}
+	if before.idIndex.byBackend.Load() != nil {
+		g.indexByBackend()
 	}
 }
 

@@ -45,6 +45,7 @@ type Peer struct {
 	Locality            string
 	Backup              bool
 	hasSingleStaticAddr bool // the server has one fixed address, so the peer's IDs depend only on its name, address and route
+	clientsFollowName   bool // see Server.clientsFollowName
 	hashesByAddress     bool // with config.HashByAddress, its points on the ring derive from AddrText, not from ServerName
 
 	pickState       *peerPickState
@@ -59,6 +60,7 @@ type Peer struct {
 	weight         int32 // configured weight; peerPickState.weight is lower during slow start
 	slowStartNanos int64 // slow_start duration in ns
 
+	backendName   string   // see Server.backendName
 	aliasID       ServerID // see Server.aliasID
 	drainDeadline int64    // see Server.drainDeadline
 }

@@ -25,6 +25,7 @@ type Table struct {
 	withRemovedServers worklist.List[*Upstream]
 	active             worklist.List[*Upstream]
 	pastUses           pastUses
+	formerIDs          formerIDs
 	onDiscoveryChange  atomic.Pointer[func(activity.DiscoveryChange)]
 
 	writeMu            sync.Mutex         // serializes changes to multiple upstreams

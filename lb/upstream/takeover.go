@@ -52,16 +52,20 @@ func (p *Pool) TakeOver(old *Pool) (retired []*Peer) {
 	defer p.shared.mu.Unlock()
 	old.deactivate()
 	p.activate()
+	var former []*Peer
 	for _, g := range old.groups() {
 		if p.onlyAppendsPeers && p.previousPool == old {
 			break // no peer was removed or reweighted
 		}
 		for i, r := range g.records {
-			s := p.pickStateOf(r)
-			if s == nil {
+			next := p.peerOfRecord(r)
+			if next == nil || next.ID != g.peers[i].ID {
+				former = append(former, &g.peers[i])
+			}
+			if next == nil {
 				g.peers[i].retire()
 				retired = append(retired, &g.peers[i])
-			} else if s.weight != g.pickStates[i].weight {
+			} else if s := next.pickState; s.weight != g.pickStates[i].weight {
 				*r.rrState = rrState{effectiveWeight: s.weight, weight: s.weight}
 			}
 		}
@@ -71,14 +75,15 @@ func (p *Pool) TakeOver(old *Pool) (retired []*Peer) {
 	}
 	p.updateRecordIndex(retired...)
 	p.rememberStickyIDs(retired)
+	old.rememberFormerIDs(former)
 	return retired
 }
 
-// pickStateOf returns the peerPickState of record r in the active pool p, or nil.
-func (p *Pool) pickStateOf(r *peerRecord) *peerPickState {
+// peerOfRecord returns the peer with record r in the active pool p, or nil.
+func (p *Pool) peerOfRecord(r *peerRecord) *Peer {
 	for _, g := range p.groups() {
 		if r.loadCache == g.loadCache {
-			return &g.pickStates[r.indexInGroup]
+			return &g.peers[r.indexInGroup]
 		}
 	}
 	return nil
@@ -117,6 +122,7 @@ func (p *Pool) Retire() []*Peer {
 	for _, peer := range all {
 		peer.retire()
 	}
+	p.rememberFormerIDs(all)
 	return all
 }
 

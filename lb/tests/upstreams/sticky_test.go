@@ -95,8 +95,8 @@ func TestEncryptedCookies(t *testing.T) {
 	if got := getSticky(t, b, "/u1", "two"); len(got.cookie) != 76 || !stays("/u1", got.cookie, "2") {
 		t.Errorf("an accepted id becomes %q", got.cookie)
 	}
-	if stays("/u1", first.cookie, first.server) {
-		t.Error("a cookie is valid for another upstream")
+	if !stays("/u1", first.cookie, first.server) {
+		t.Error("a cookie does not lead to its backend in another upstream")
 	}
 
 	fixture.Load(t, b, conf("sticky_key a.key; sticky_accept nginx;"))

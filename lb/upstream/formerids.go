@@ -1,0 +1,91 @@
+package upstream
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/lb/sticky"
+)
+
+// formerIDs remembers the backends of the IDs that have left sticky upstreams. A learned session, an unencrypted cookie and a cookie of
+// an older release have only the peer's ID, which changes with the server line or the name of the upstream.
+type formerIDs struct {
+	mu        sync.RWMutex // a request takes it only if its sticky ID names no peer
+	byID      map[ServerID]*formerPeer
+	byPlainID map[string]*formerPeer
+	order     []*formerPeer // the oldest first
+}
+
+type formerPeer struct {
+	id      ServerID
+	plainID string
+	backend sticky.Backend
+	leftAt  int64
+}
+
+const (
+	maxFormerIDs     = 10_000
+	formerIDLifetime = int64(24 * time.Hour)
+)
+
+// rememberFormerIDs records peers of p that have left its upstream, or have a new ID there.
+func (p *Pool) rememberFormerIDs(peers []*Peer) {
+	hasIDs := p.sticky.Kind == sticky.Cookie || p.sticky.Kind == sticky.Learn
+	if owner := p.shared.owner; hasIDs && owner != nil && len(peers) > 0 {
+		owner.table.formerIDs.add(peers, owner.now())
+	}
+}
+
+func (f *formerIDs) add(peers []*Peer, now int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.byID == nil {
+		f.byID = map[ServerID]*formerPeer{}
+		f.byPlainID = map[string]*formerPeer{}
+	}
+	for _, peer := range peers {
+		former := &formerPeer{id: peer.ID, plainID: peer.StickyID, backend: peer.backend(), leftAt: now}
+		f.byPlainID[former.plainID] = former
+		f.byID[former.id] = former
+		f.order = append(f.order, former)
+	}
+	for len(f.order) > maxFormerIDs || now-f.order[0].leftAt > formerIDLifetime {
+		f.dropOldest()
+	}
+}
+
+func (f *formerIDs) dropOldest() {
+	oldest := f.order[0]
+	f.order[0] = nil
+	f.order = f.order[1:]
+	if f.byID[oldest.id] == oldest {
+		delete(f.byID, oldest.id)
+	}
+	if f.byPlainID[oldest.plainID] == oldest {
+		delete(f.byPlainID, oldest.plainID)
+	}
+}
+
+// Former implements sticky.Backends.
+func (s stickyBackends) Former(id ServerID) sticky.Backend {
+	return s.findFormer(func(f *formerIDs) *formerPeer { return f.byID[id] })
+}
+
+// FormerByPlainID implements sticky.Backends.
+func (s stickyBackends) FormerByPlainID(id []byte) sticky.Backend {
+	return s.findFormer(func(f *formerIDs) *formerPeer { return f.byPlainID[string(id)] })
+}
+
+func (s stickyBackends) findFormer(find func(*formerIDs) *formerPeer) sticky.Backend {
+	owner := s.pool.shared.owner
+	if owner == nil {
+		return sticky.Backend{}
+	}
+	f := &owner.table.formerIDs
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	if former := find(f); former != nil {
+		return former.backend
+	}
+	return sticky.Backend{}
+}
