@@ -15,15 +15,18 @@ import (
 )
 
 // plainCookies keeps the unencrypted sticky cookies of a node valid when an upgrade gives it its first key, as "weir cluster init" does.
-// All nodes accept them for one lifetime of the cookie, and replace them.
+// All nodes accept them for one lifetime of the cookie, and replace them. So do the replicas of a new Ingress cluster, which cannot know
+// whether they replace standalone ones.
 type plainCookies struct {
 	admin.BaseFeature
 	cluster     plainCookiesCluster
 	setAccepted func(until map[config.UpstreamKey]time.Time, issue bool)
+	setFounded  func(time.Time)
 
 	mu           sync.Mutex
 	uncommitted  map[config.UpstreamKey]time.Time // what this node has yet to add to the document
 	cannotCommit bool                             // a node is too old for documents, so it will never accept the cookies
+	mayFound     bool                             // this replica of an Ingress controller has yet to find out whether its cluster is new, and to store that
 }
 
 // plainCookiesCluster is the part of cluster.Cluster that plainCookies uses.
@@ -35,6 +38,8 @@ type plainCookiesCluster interface {
 // plainCookiesDocument holds, by upstream, the time until which unencrypted cookies are accepted.
 type plainCookiesDocument struct {
 	Until map[config.UpstreamKey]time.Time `json:"until"`
+	// FoundedAt is when an Ingress cluster got its first key. All upstreams accept such cookies for one lifetime from then on.
+	FoundedAt time.Time `json:"founded_at,omitzero"`
 }
 
 var storedPlainCookies = store.Document[plainCookiesDocument]{Key: "sticky/unencrypted", Version: 1}
@@ -43,7 +48,12 @@ var storedPlainCookies = store.Document[plainCookiesDocument]{Key: "sticky/unenc
 const plainCookiesRetryInterval = 200 * time.Millisecond
 
 func (n *Node) newPlainCookies(env *admin.Env) *plainCookies {
-	c := &plainCookies{cluster: env.Cluster, setAccepted: env.Balancer.SetPlainStickyCookies}
+	c := &plainCookies{
+		cluster:     env.Cluster,
+		setAccepted: env.Balancer.SetPlainStickyCookies,
+		setFounded:  env.Balancer.AcceptPlainStickyCookiesFrom,
+		mayFound:    n.opts.Ingress != nil && n.opts.Ingress.Cluster.Join != "",
+	}
 	if n.oldProcessLackedDataDir && n.cfg.Data != "" {
 		c.uncommitted = plainCookieExpiries(n.cfg)
 	}
@@ -71,6 +81,27 @@ func (c *plainCookies) StateLoaded() {
 	maps.Copy(until, stored.Until)
 	maps.Copy(until, c.uncommitted)
 	c.setAccepted(until, len(c.uncommitted) > 0 && !c.cannotCommit)
+	if stored.FoundedAt.IsZero() {
+		stored.FoundedAt = c.foundingTime()
+	}
+	c.setFounded(stored.FoundedAt)
+}
+
+// maxFoundingAge is how long after its first key a cluster counts as new.
+const maxFoundingAge = 10 * time.Minute
+
+// foundingTime returns when a new Ingress cluster got its first key, or the present time if it has none yet. It is zero for any other
+// cluster. c.mu must be held.
+func (c *plainCookies) foundingTime() time.Time {
+	switch keys := c.cluster.State().KeyRing(state.StickyKeyRing); {
+	case !c.mayFound:
+		return time.Time{}
+	case len(keys) == 0:
+		return time.Now()
+	case len(keys) == 1 && time.Since(time.UnixMilli(keys[0].Since)) < maxFoundingAge:
+		return time.UnixMilli(keys[0].Since)
+	}
+	return time.Time{}
 }
 
 // Controllers implements admin.Feature.
@@ -93,14 +124,21 @@ func (c *plainCookies) run(ctx context.Context) {
 	}
 }
 
-// commit stores c.uncommitted, and reports whether that is done. It waits for the key to be committed first: the old process can decrypt
+// commit stores c.uncommitted and the founding time, and reports whether that is done. It waits for the key to be committed first: the old process can decrypt
 // cookies only then, so this one must not issue any earlier.
 func (c *plainCookies) commit(ctx context.Context) bool {
-	if len(c.uncommitted) == 0 { // only this goroutine changes it
+	if len(c.uncommitted) == 0 && !c.mayFound { // only this goroutine changes them
 		return true
 	}
 	if len(c.cluster.State().KeyRing(state.StickyKeyRing)) == 0 {
 		return false
+	}
+	c.mu.Lock()
+	foundedAt := c.foundingTime()
+	c.mayFound = !foundedAt.IsZero()
+	c.mu.Unlock()
+	if len(c.uncommitted) == 0 && foundedAt.IsZero() {
+		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
@@ -109,6 +147,9 @@ func (c *plainCookies) commit(ctx context.Context) bool {
 			d.Until = map[config.UpstreamKey]time.Time{}
 		}
 		maps.Copy(d.Until, c.uncommitted)
+		if d.FoundedAt.IsZero() {
+			d.FoundedAt = foundedAt
+		}
 		return nil, nil
 	})
 	c.mu.Lock()
@@ -118,5 +159,6 @@ func (c *plainCookies) commit(ctx context.Context) bool {
 		return false
 	}
 	c.uncommitted = nil
+	c.mayFound = false
 	return true
 }

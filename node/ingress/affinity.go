@@ -93,3 +93,8 @@ func sameSiteNone() definition {
 	d.content.addMap(defaultsPos, "$http_user_agent", sameSiteNoneVariable, incompatible, "", "default", "None")
 	return d
 }
+
+// keepsCookieOnFailure reports whether a client returns to its pod after another one has answered in its place.
+func (in *ingress) keepsCookieOnFailure() bool {
+	return in.values["session-cookie-change-on-failure"].isFalse()
+}

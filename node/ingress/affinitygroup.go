@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// A cluster encrypts a cookie for one upstream, so a new name for it would move all its clients. The name therefore depends on other
-// Ingresses only if they set the very same cookie. Otherwise each has its own upstream, which honors the cookies of the others.
+// An encrypted cookie names its pod in all upstreams, but that of release 0.2.0 or older only in its own. The name of an upstream therefore
+// depends on other Ingresses only if they set the very same cookie. Otherwise each has its own upstream, which lists those of the others.
 
 // affinityGroup holds the routes to a port that have one upstream.
 type affinityGroup struct {
@@ -16,6 +16,7 @@ type affinityGroup struct {
 	sources            []*affinityGroup // the others whose cookies it honors
 	healthCheck        directives
 	hasNoEndpointsPage bool // true of at least one route
+	keepsCookie        bool // likewise; see ingress.keepsCookieOnFailure
 }
 
 // maxCookieSources is the limit of the sticky directive.
@@ -106,6 +107,7 @@ func (m *merger) groupStickyRoutes(routes []*route) *cookieIndex {
 func (m *merger) joinAffinityGroup(r *route, g *affinityGroup) {
 	m.affinityGroups[r] = g
 	g.hasNoEndpointsPage = g.hasNoEndpointsPage || r.owner.hasNoEndpointsPage
+	g.keepsCookie = g.keepsCookie || r.owner.keepsCookieOnFailure()
 	if g.healthCheck == nil {
 		g.healthCheck = r.owner.healthCheck(r)
 	}

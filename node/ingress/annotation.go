@@ -374,8 +374,9 @@ func corsAnnotations() []setting {
 func affinityAnnotations() []setting {
 	return []setting{
 		{
-			name: "affinity", syntax: oneOf("cookie"), summary: "`cookie` binds a client to a pod. Other Ingresses for that port of the Service honor it",
-			difference: "the cookies of ingress-nginx are not recognized, so each client is balanced once more",
+			name: "affinity", syntax: oneOf("cookie"),
+			summary: "`cookie` binds a client to a pod. Other Ingresses for that port of the Service honor it. " +
+				"For the cookies of ingress-nginx, see the key `accept-ingress-nginx-cookies`",
 		},
 		{name: "session-cookie-name", syntax: cookieName, defaultValue: "INGRESSCOOKIE", summary: "The name of the cookie"},
 		{name: "session-cookie-path", syntax: cookiePath, summary: "Its path; by default that of the rule, or `/` for a regular expression"},
@@ -388,6 +389,10 @@ func affinityAnnotations() []setting {
 		{name: "session-cookie-samesite", syntax: oneOf("None", "Lax", "Strict"), summary: "`None`, `Lax` or `Strict`"},
 		{name: "session-cookie-conditional-samesite-none", syntax: boolean, summary: "Leaves `SameSite=None` out for old browsers that reject it"},
 		{name: "session-cookie-secure", syntax: boolean, summary: "Marks it `Secure`, which it always is over HTTPS"},
+		{
+			name: "session-cookie-change-on-failure", syntax: boolean, defaultValue: "true",
+			summary: "With `false`, a client keeps its cookie when its pod fails a request and another one answers it",
+		},
 		{
 			name: "canary", syntax: boolean, isAccessRule: true,
 			summary: "Attaches the Ingress to another with the same host and path, whose annotations apply, except those for balancing",
@@ -403,7 +408,7 @@ func affinityAnnotations() []setting {
 		{name: "canary-weight-total", syntax: number(1, 1_000_000_000), defaultValue: "100", summary: "What that is a share of; at least 100"},
 		{
 			name: "affinity-canary-behavior", syntax: oneOf("sticky", "legacy"), defaultValue: "sticky",
-			summary: "With `affinity`, `sticky` keeps a client on its side with a second cookie; `legacy` does not",
+			summary: "With `affinity`, `sticky` keeps a client on its pod, and on its side with a second cookie; `legacy` does not",
 		},
 	}
 }
@@ -437,7 +442,6 @@ func unsupportedAnnotations() []setting {
 		{name: "modsecurity-transaction-id", summary: noModSecurity},
 		{name: "stream-snippet", summary: "an Ingress cannot open ports; use the ConfigMaps for TCP and UDP"},
 		{name: "affinity-mode", summary: `a client always stays with its pod, as with "persistent"`},
-		{name: "session-cookie-change-on-failure", summary: "a client always moves when its pod fails"},
 		{name: "upstream-hash-by-subset", summary: noSubsets},
 		{name: "upstream-hash-by-subset-size", summary: noSubsets},
 		{name: "auth-keepalive", summary: reusesAuthConnections},

@@ -49,8 +49,10 @@ func (m *merger) canaryUpstream(canary, primary *route, stable upstreamSpec) ups
 	spec := upstreamSpec{route: canary, balancer: canary.owner, backup: stable.route, cookie: stable.cookie, hasNoEndpointsPage: stable.hasNoEndpointsPage}
 	if m.keepsSide(canary, primary) {
 		spec.cookieSources = stable.cookieSources
+		spec.keepsCookie = stable.keepsCookie
 	} else {
 		spec.cookie = m.cookieOf(canary, primary)
+		spec.keepsCookie = canary.owner.keepsCookieOnFailure()
 	}
 	return spec.build()
 }
@@ -61,13 +63,18 @@ type canarySelection struct {
 	toPrimary, toCanary directives
 }
 
+// chooseUpstream returns the directives that set upstreamVariable. logName names the backend of a canary, and is empty otherwise.
+func chooseUpstream(at config.Pos, address, logName string) directives {
+	return append(one(at, "set", upstreamVariable, address), one(at, "set", "$proxy_alternative_upstream_name", logName)...)
+}
+
 // selectCanary returns the directives that choose between the upstreams of a route and its canary.
 func (m *merger) selectCanary(primary, canary *route, stable, candidate upstream) (directives, []definition) {
 	in := canary.owner
-	choose := func(at config.Pos, u upstream, logName string) directives {
-		return append(one(at, "set", upstreamVariable, u.address), one(at, "set", "$proxy_alternative_upstream_name", logName)...)
+	s := canarySelection{
+		toPrimary: chooseUpstream(primary.owner.pos, stable.address, ""),
+		toCanary:  chooseUpstream(in.pos, candidate.address, canary.backend.logName()),
 	}
-	s := canarySelection{toPrimary: choose(primary.owner.pos, stable, ""), toCanary: choose(in.pos, candidate, canary.backend.logName())}
 	cookie := m.cookieOf(primary, primary)
 	if own := m.cookieOf(canary, primary); own != nil && !m.keepsSide(canary, primary) {
 		s.toCanary.append(own.assignments()...)
@@ -127,8 +134,8 @@ func (s *canarySelection) addWeight(in *ingress) []definition {
 	return []definition{d}
 }
 
-// addSideCookie keeps a client on its side with a cookie like the sticky one. Its values name the canary Ingress, so that they mean
-// nothing to a later one.
+// addSideCookie keeps a client on its side when its pod has gone, with a cookie like the sticky one. Its values name the canary Ingress,
+// so that they mean nothing to a later one.
 func (s *canarySelection) addSideCookie(sticky *stickyCookie, canary *ingress, setsCookie bool) definition {
 	name := sticky.name + "_SIDE"
 	id := shortHash(canary.id, canary.object.Metadata.UID)[:8]

@@ -65,6 +65,10 @@ func (in *ingress) differenceOf(v value) string {
 		return "$server_port is the port of the pod; $pass_port is the one that clients see"
 	case v.name == "custom-headers" && !in.settings.values["global-allowed-response-headers"].isSet():
 		return `it applies even without the key "global-allowed-response-headers"`
+	case v.name == "affinity" && !in.settings.values["accept-ingress-nginx-cookies"].isTrue():
+		return `each client of ingress-nginx is balanced once more, unless you set "affinity-mode: persistent" and the key "accept-ingress-nginx-cookies"`
+	case v.name == "affinity" && in.object.Metadata.Annotations[in.settings.AnnotationPrefix+"/affinity-mode"] != "persistent":
+		return `each client of ingress-nginx is balanced once more, because its cookie names no pod without "affinity-mode: persistent"`
 	case v.name == "app-root" && in.settings.scheme() != "$scheme":
 		return "the redirect has the scheme that the proxy in front reports"
 	case v.name == "upstream-hash-by" && in.isCanary():
@@ -83,27 +87,24 @@ func (m *merger) reportMergeDifferences() {
 	if in := m.hosts[0].fallbackOwner(); in != nil && len(in.object.Spec.Rules) > 0 {
 		m.report(in, "defaultBackend", Different, "it gets the requests for unknown hosts, even though the Ingress has rules")
 	}
-	canariesByPort := map[portKey]int{}
+	numCanariesByPort := map[portKey]int{}
 	for _, h := range m.hosts {
 		m.reportUnsharedBackendTLS(h)
 		for primary := range h.canaries {
-			canariesByPort[primary.backend.key()]++
+			numCanariesByPort[primary.backend.key()]++
 		}
 	}
 	for _, h := range m.hosts {
 		for primary, canary := range h.canaries {
 			in := canary.owner
-			if port := primary.backend.key(); canariesByPort[port] < len(m.routesByPort[port]) {
-				m.report(in, primary.backend.subject(), Different, "the canary applies only to its own paths, not to the others for this port")
+			if port := primary.backend.key(); numCanariesByPort[port] < len(m.routesByPort[port]) {
+				m.report(in, primary.backend.subject(), Different, "the canary gets new clients only on its own paths, not on the others for this port")
 			}
 			if len(m.routesByPort[canary.backend.key()]) > 0 {
 				m.report(in, canary.backend.subject(), Different, "the canary applies, even though an ordinary Ingress uses this port too")
 			}
 			if primary.isExact != canary.isExact {
 				m.report(in, canary.subject(), Different, "the canary applies, even though the other Ingress has another pathType")
-			}
-			if m.keepsSide(canary, primary) {
-				m.report(in, "canary", Different, "to stay on its side, a client must also return the cookie %s_SIDE", m.affinityGroups[primary].cookie.name)
 			}
 		}
 	}

@@ -157,6 +157,10 @@ func backendKeys() []setting {
 			summary: "Only in weir, and only in a cluster: the replicas [share their load](clustering.md#shared-load). `limit-connections` and " +
 				"`ewma`, which becomes the default, count the requests of all replicas. TCP and UDP sessions go to the pod with the fewest",
 		},
+		{
+			name: "accept-ingress-nginx-cookies", syntax: boolean,
+			summary: "Only in weir: a client stays on its pod if ingress-nginx has set its cookie with `affinity-mode: persistent`",
+		},
 		{name: "retry-non-idempotent", syntax: boolean, summary: "Also retries POST, PATCH and LOCK"},
 		{name: "grpc-buffer-size-kb", syntax: number(0, 1_000_000), summary: "Kilobytes for a gRPC response header; by default `proxy-buffer-size`"},
 		{name: "disable-ipv6-dns", syntax: boolean, summary: "Looks up no IPv6 addresses"},

@@ -241,12 +241,21 @@ func (m *merger) passDirectives(c *serverContext, r *route) (selection, pass dir
 	u := spec.build()
 	m.definitions.add(u.definitions...)
 	selection, pass = u.selectAndPass(in.protocol)
-	if canary := c.canaries[r]; canary != nil {
+	canary := c.canaries[r]
+	if canary != nil {
 		candidate := m.canaryUpstream(canary, r, spec)
 		var needed []definition
 		selection, needed = m.selectCanary(r, canary, u, candidate)
 		m.definitions.add(slices.Concat(candidate.definitions, needed)...)
 		pass = passToVariable(in.protocol, u, candidate)
+	}
+	if byAffinity, needed := m.selectByAffinity(r, canary, spec); byAffinity != nil {
+		m.definitions.add(needed...)
+		if canary == nil {
+			selection = chooseUpstream(in.pos, u.address, "")
+			pass = passToVariable(in.protocol, u)
+		}
+		selection.append(byAffinity...)
 	}
 	if spec.hasNoEndpointsPage && !in.hasNoEndpointsPage {
 		selection.append(c.unavailablePage(in)...)

@@ -40,6 +40,7 @@ type merger struct {
 
 	routesByPort   map[portKey][]*route // the open ones, by precedence
 	affinityGroups map[*route]*affinityGroup
+	canariesByPort map[portKey][]*route // by the port of the primary route: one for each port of a canary that keeps its clients
 
 	definitions  definitions
 	files        map[string][]byte
@@ -75,6 +76,7 @@ func newMerger(s *settings, l *lookup, sorted []*ingress) *merger {
 			m.attachCanary(in)
 		}
 	}
+	m.groupCanariesByPort()
 	m.reportMergeDifferences()
 	return m
 }

@@ -101,6 +101,7 @@ type upstreamSpec struct {
 	backup             *route   // of a canary: its primary route
 	cookie             *stickyCookie
 	cookieSources      []*affinityGroup
+	keepsCookie        bool
 	healthCheck        directives
 	hasNoEndpointsPage bool
 }
@@ -113,6 +114,7 @@ func (m *merger) upstreamSpecOf(r *route) upstreamSpec {
 			balancer:           g.leader.owner,
 			cookie:             g.cookie,
 			cookieSources:      g.sources,
+			keepsCookie:        g.keepsCookie,
 			healthCheck:        g.healthCheck,
 			hasNoEndpointsPage: g.hasNoEndpointsPage,
 		}
@@ -120,7 +122,7 @@ func (m *merger) upstreamSpecOf(r *route) upstreamSpec {
 	return upstreamSpec{route: r, balancer: m.balancerOf(r), healthCheck: r.owner.healthCheck(r), hasNoEndpointsPage: r.owner.hasNoEndpointsPage}
 }
 
-// name returns the name of the upstream. Encrypted cookies depend on it, so it must stay the same in all versions.
+// name returns the name of the upstream. The encrypted cookies of older releases depend on it, so it must stay the same.
 func (spec upstreamSpec) name() string {
 	var variant []string
 	if primary := spec.backup; primary != nil {
@@ -153,6 +155,17 @@ func (spec upstreamSpec) stickyArgs() []string {
 	return append(spec.cookie.args(), "from="+strings.Join(names, ","))
 }
 
+func (spec upstreamSpec) stickyDirectives() directives {
+	list := one(spec.cookie.pos, "sticky", spec.stickyArgs()...)
+	if spec.keepsCookie {
+		list.add(spec.cookie.pos, "sticky_hold", "0")
+	}
+	if v := spec.balancer.settings.values["accept-ingress-nginx-cookies"]; v.isTrue() {
+		list.add(v.pos, "sticky_accept_ingress_nginx", spec.route.backend.logName())
+	}
+	return list
+}
+
 func (spec upstreamSpec) build() upstream {
 	r := spec.route
 	in := spec.balancer
@@ -174,7 +187,7 @@ func (spec upstreamSpec) build() upstream {
 	var definitions []definition
 	if sticky != nil {
 		at = sticky.pos
-		content.add(at, "sticky", spec.stickyArgs()...)
+		content.append(spec.stickyDirectives()...)
 		definitions = append([]definition{declareVariable(cookiePathVariable), declareVariable(cookieSecureVariable)}, sticky.definitions...)
 	}
 	content.append(spec.healthCheck...)

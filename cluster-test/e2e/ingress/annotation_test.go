@@ -53,6 +53,7 @@ func allAnnotationCases(t *testing.T) []annotationCase {
 	cases := slices.Concat(routingCases(), backendCases(), tuningCases(), tlsCases(), accessCases(), authCases(), corsCases(), affinityCases(),
 		canaryCases(), otherCases())
 	tested := map[string]bool{"weir/acme": true, "weir/health-check": true, "enable-global-auth": true} // by testCluster and testConfigMap
+	tested["session-cookie-change-on-failure"] = true                                                   // by TestCookieSurvivesRefusedConnection
 	for _, tt := range cases {
 		name, _, _ := strings.Cut(tt.annotation, ":")
 		tested[name] = true

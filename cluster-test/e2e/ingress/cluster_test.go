@@ -35,7 +35,8 @@ func (e *environment) startPebble(t *testing.T) string {
 
 func testCluster(t *testing.T, e *environment) {
 	values := fmt.Sprintf("{cluster: true, config: {shared-load: true, http-snippet: %q}", e.startPebble(t))
-	c := e.install("cluster", 3, values+"}")
+	c := e.install("cluster", 1, "{}")
+	c.newSite(t).checkSwitchToCluster(values + "}")
 	s := c.newSite(t)
 	const acmeHost = "weir-ingress.cluster.svc.cluster.local"
 	s.add("affinity: cookie", "path: /own ;; affinity: cookie", "path: /ws",
@@ -77,6 +78,23 @@ func testCluster(t *testing.T, e *environment) {
 				s.expectAt(p, path+cookie, regexp.MustCompile(`(?m)^pod: .*`).FindString(first))
 			}
 			s.expectAt(p, "https / | Host: "+acmeHost, issued)
+		}
+	}
+}
+
+// checkSwitchToCluster makes a standalone installation a cluster of three, and checks that a user stays on its pod.
+func (s *site) checkSwitchToCluster(values string) {
+	s.add("affinity: cookie")
+	first := s.do("/")
+	cookie := regexp.MustCompile(`INGRESSCOOKIE=[^;]*`).FindString(first)
+	old := s.pods()
+	s.replicas = 3
+	s.upgrade(values)
+	_, err := s.AwaitPods(s.t.Context(), s.class, "weir", s.replicas, old...)
+	s.must(err)
+	for _, p := range s.pods() {
+		for range 3 {
+			s.expectAt(p, "/ | Cookie: "+cookie, regexp.MustCompile(`(?m)^pod: .*`).FindString(first)+" && Set-Cookie: "+cookie)
 		}
 	}
 }

@@ -342,7 +342,7 @@ func canaryRouteCases() []routeCase {
 			name:      "canary of one path type",
 			ingresses: []string{"path: /a ;; type: Exact", "path: /a", "path: /a ;; canary: true ;; canary-weight: 100 ;; service: other"},
 			checks:    []string{"/a", fromWeb, "/a/x", fromOther},
-			findings:  "^2 different .*only to its own paths && !pathType",
+			findings:  "^2 different .*only on its own paths && !pathType",
 		},
 		{
 			name: "canary that ingress-nginx would not attach",
@@ -350,7 +350,7 @@ func canaryRouteCases() []routeCase {
 				"type: Exact ;; affinity: cookie", "path: /o ;; service: other", "canary: true ;; canary-weight: 100 ;; service: other",
 			},
 			checks:   []string{"/", fromOther},
-			findings: "^2 .*pathType && ^2 .*ordinary Ingress && ^2 .*INGRESSCOOKIE_SIDE",
+			findings: "^2 .*pathType && ^2 .*ordinary Ingress && !SIDE",
 		},
 		{
 			name: "canaries that copy the paths of each other",
