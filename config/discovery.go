@@ -93,12 +93,16 @@ func (s ServiceSelector) args() (words []string) {
 	return words
 }
 
-// ConfigFileOnlyArgs returns the line's service discovery and locality parameters, which cannot be changed at run time.
+// ConfigFileOnlyArgs returns the line's service discovery, locality and priorities parameters, which cannot be changed at run time.
 func (s *ServerLine) ConfigFileOnlyArgs() []string {
+	args := s.Discovery.args()
 	if s.Locality != "" {
-		return append(s.Discovery.args(), "locality="+s.Locality)
+		args = append(args, "locality="+s.Locality)
 	}
-	return s.Discovery.args()
+	if s.Priorities != "" {
+		args = append(args, "priorities="+s.Priorities)
+	}
+	return args
 }
 
 // LocalityPreference is the prefer_locality directive. A node uses only the servers of its own locality while at least
@@ -289,6 +293,8 @@ func (u *UpstreamServer) configFileOnlyField(name string) *string {
 		return &u.Discovery.IPFamily
 	case "locality":
 		return &u.Locality
+	case "priorities":
+		return &u.Priorities
 	}
 	return nil
 }

@@ -18,10 +18,18 @@ type ServerLine struct {
 	Resolve bool   `json:"resolve,omitempty"` // re-resolve the name at run time
 	ServerParams
 
-	// Discovery and Locality can be set only in the configuration file, so they are never replicated.
-	Discovery ServiceSelector `json:"-"`
-	Locality  string          `json:"-"`
+	// Discovery, Locality and Priorities can be set only in the configuration file, so they are never replicated.
+	Discovery  ServiceSelector `json:"-"`
+	Locality   string          `json:"-"`
+	Priorities string          `json:"-"`
 }
+
+const (
+	// ServiceAsWritten is the value of service= that queries the SRV records of the host name itself.
+	ServiceAsWritten = "."
+	// AllPriorities is the value of priorities= that tries every SRV priority in order.
+	AllPriorities = "all"
+)
 
 // ServerParams holds the server parameters that can be changed at run time. It is the single definition used by
 // configurations, state files, operator commands and the replicated state. The struct tags and serverParamNames hold the
@@ -381,10 +389,13 @@ func (u *UpstreamServer) parseParam(d *Directive, p string) (ok bool, err error)
 // checkServiceParam returns an error if the server's address or other parameters conflict with its service= (DNS SRV)
 // parameter.
 func (u *UpstreamServer) checkServiceParam(d *Directive) error {
-	if u.Service == "" {
-		return nil
-	}
 	switch {
+	case u.Priorities != "" && u.Priorities != AllPriorities:
+		return d.Pos.Errorf(`invalid parameter "priorities=%s", it must be "all"`, u.Priorities)
+	case u.Priorities != "" && u.Service == "":
+		return d.Pos.Errorf(`"priorities=all" requires the "service" parameter`)
+	case u.Service == "":
+		return nil
 	case !u.Resolve:
 		return d.Pos.Errorf(`service upstream "%s" requires "resolve" parameter`, u.Address)
 	case u.PortSet:
@@ -397,5 +408,13 @@ func (u *UpstreamServer) checkServiceParam(d *Directive) error {
 
 // Line returns u as a ServerLine, which lacks the fields parsed from the address, such as Host and Port.
 func (u *UpstreamServer) Line() ServerLine {
-	return ServerLine{Address: u.Address, Service: u.Service, Resolve: u.Resolve, ServerParams: u.ServerParams, Discovery: u.Discovery, Locality: u.Locality}
+	return ServerLine{
+		Address:      u.Address,
+		Service:      u.Service,
+		Resolve:      u.Resolve,
+		ServerParams: u.ServerParams,
+		Discovery:    u.Discovery,
+		Locality:     u.Locality,
+		Priorities:   u.Priorities,
+	}
 }

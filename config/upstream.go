@@ -67,8 +67,9 @@ type UpstreamServer struct {
 	Resolve bool
 	Service string
 
-	Discovery ServiceSelector
-	Locality  string
+	Discovery  ServiceSelector
+	Locality   string
+	Priorities string // AllPriorities or empty
 }
 
 // Keepalive holds the keepalive* directives of an upstream.

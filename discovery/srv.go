@@ -15,8 +15,11 @@ import (
 const maxSRVTargets = 1024
 
 // srvQueryName returns the SRV name of a service, such as _http._tcp.HOST for "http". A service that contains a dot is
-// prepended to the host unchanged.
+// prepended to the host unchanged, and config.ServiceAsWritten adds nothing.
 func srvQueryName(service, host string) (string, bool) {
+	if service == config.ServiceAsWritten {
+		return canonicalName(host)
+	}
 	if strings.Contains(service, ".") {
 		return canonicalName(service + "." + host)
 	}

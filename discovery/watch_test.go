@@ -187,6 +187,8 @@ func TestWatch(t *testing.T) {
 			srv+"0 0 0 .", "! 3: Host not found")},
 		{"a service with dots", "_http._tcp", config.Resolver{NoIPv6: true}, steps(
 			srv+"10 1 80 a. | a. A: 10.0.0.1", "10/1 a.:80 10.0.0.1")},
+		{"the name as written", ".", config.Resolver{NoIPv6: true}, steps(
+			"app. SRV: 10 1 80 a. | a. A: 10.0.0.1", "10/1 a.:80 10.0.0.1")},
 		{"not a name", "a b", config.Resolver{}, steps("", "! 3: Host not found")},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -20,9 +20,10 @@ func (p *Pool) SkipFailedPeers(a *PickArgs) SkippedPeers {
 	hasAlternative := false
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
+	best := g.bestPriority(a, now)
 	for i, r := range g.records {
 		switch {
-		case a.triedPeers.has(i):
+		case a.triedPeers.has(i), g.peers[i].priority > best:
 		case r.hasLastAttemptFailed():
 			failed.add(i)
 		case g.pickStates[i].isAvailable(r.hotState, now):

@@ -35,7 +35,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 		sharesLoad:   cfg.SharesLoad,
 		queueConfig:  cfg.Queue,
 		ejection:     cfg.Ejection,
-		method:       newMethod(&cfg.Method, cfg.defaultHashMapping, cfg.Rand),
+		method:       withPriorities(newMethod(&cfg.Method, cfg.defaultHashMapping, cfg.Rand), cfg.Method.Kind, cfg.Servers),
 
 		defaultHashMapping: cfg.defaultHashMapping,
 	}
@@ -99,7 +99,7 @@ func validateServers(cfg *Config, checked int) error {
 			return fmt.Errorf("upstream %q: server %q: %w", cfg.Key, s.Name, err)
 		}
 		switch {
-		case s.Backup && !cfg.Method.AllowsBackup():
+		case s.isUnsupportedBackup(&cfg.Method):
 			return fmt.Errorf("upstream %q: server %q: balancing method does not support parameter \"backup\"", cfg.Key, s.Name)
 		case !s.Backup:
 			primaries += len(s.Addrs)
@@ -270,6 +270,7 @@ func (g *peerGroup) initPeer(n int, upstream config.UpstreamKey, s *Server, at a
 	p.ServerName = s.Name
 	p.Addr = at.addr
 	p.Backup = s.Backup
+	p.priority = s.priority
 	p.hasSingleStaticAddr = s.hasSingleStaticAddr()
 	if o := at.previous; o != nil && p.hasSingleStaticAddr && o.hasSingleStaticAddr && o.ServerName == s.Name {
 		p.AddrText = o.AddrText

@@ -10,7 +10,8 @@ import (
 
 // expandDNSRecords returns the servers that a server line resolves to. SRV records with the lowest priority value
 // become primary servers, or backup servers if the line has the backup parameter. The other SRV records become backup
-// servers, or are dropped if the line is itself a backup or the balancing method does not support backups.
+// servers, or are dropped if the line is itself a backup or the balancing method does not support backups. See
+// priority.go for priorities=all.
 func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.Record, backups bool) []Server {
 	if !s.DNSQuery.Discovery.IsZero() {
 		return s.expandEndpoints(upstream, records)
@@ -33,10 +34,10 @@ func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.
 		}
 		tier := rest[:n]
 		rest = rest[n:]
-		if !first && (s.Backup || !backups) {
+		if !first && !s.usesLaterPriorities(backups) {
 			break
 		}
-		out = append(out, s.expandSRVPriority(tier, s.Backup || !first)...)
+		out = append(out, s.expandSRVPriority(tier, first)...)
 	}
 	for i := range out {
 		out[i].ParentLineID = s.LineID(upstream)
@@ -68,7 +69,7 @@ func (s *Server) expandEndpoints(upstream config.UpstreamKey, records []config.R
 }
 
 // expandSRVPriority returns the servers for SRV records of equal priority.
-func (s *Server) expandSRVPriority(records []config.Record, backup bool) []Server {
+func (s *Server) expandSRVPriority(records []config.Record, isBest bool) []Server {
 	weights := config.NormalizedRecordWeights(records)
 	var out []Server
 	for i, r := range records {
@@ -79,7 +80,10 @@ func (s *Server) expandSRVPriority(records []config.Record, backup bool) []Serve
 		sv.Name = r.Target + ":" + strconv.Itoa(int(r.Port))
 		sv.ID = s.identity() + " " + s.DNSQuery.Service + " " + sv.Name
 		sv.Addrs = addrsWithPort(r.Addrs, r.Port)
-		sv.Backup = backup
+		if !isBest {
+			sv.Backup = true
+			sv.priority = s.backupPriority(r.Priority)
+		}
 		if s.Weight == 1 {
 			sv.Weight = weights[i]
 		}

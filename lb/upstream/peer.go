@@ -58,6 +58,7 @@ type Peer struct {
 	maxConns        int32     // max_conns, or noLimit if unlimited
 
 	weight         int32 // configured weight; peerPickState.weight is lower during slow start
+	priority       int32 // order among the backup peers; see priority.go
 	slowStartNanos int64 // slow_start duration in ns
 
 	backendName   string   // see Server.backendName

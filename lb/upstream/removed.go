@@ -86,7 +86,7 @@ func (s *poolInputs) setRemoved(q config.Question, list []RemovedServer) {
 // appendRemoved appends the removed servers of a line, each with the identity that it had while it was listed.
 func (s *poolInputs) appendRemoved(out []Server, line *Server) []Server {
 	for _, r := range s.removedServers[line.DNSQuery] {
-		if r.Backup && (line.Backup || !s.cfg.Method.AllowsBackup()) {
+		if r.Backup && !line.usesLaterPriorities(s.cfg.Method.AllowsBackup()) {
 			continue // the record never was a server
 		}
 		record := config.Record{Target: r.Target, Port: r.Addr.Port(), Addrs: []netip.Addr{r.Addr.Addr()}, Locality: r.Locality}

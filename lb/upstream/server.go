@@ -25,8 +25,10 @@ type Server struct {
 	ParentLineID ServerID
 
 	Locality    string
-	Terminating bool // the discovery provider reports that the server is shutting down
+	Priorities  string // the parameter "priorities"
+	Terminating bool   // the discovery provider reports that the server is shutting down
 
+	priority      int32 // see priority.go
 	idHasAddress  bool  // an SRV target's ServerID depends on its address even if it has only one
 	drainDeadline int64 // when drain_removed drops the server, in Unix milliseconds; 0 while it is listed
 
@@ -36,7 +38,7 @@ type Server struct {
 // NewServer returns the Server for a configuration line. unresolved is true for a host name without the resolve
 // parameter; the caller must then fill in Addrs.
 func NewServer(line *config.UpstreamServer) (s Server, unresolved bool) {
-	s = Server{Name: line.Address, ServerParams: line.ServerParams, Locality: line.Locality}
+	s = Server{Name: line.Address, ServerParams: line.ServerParams, Locality: line.Locality, Priorities: line.Priorities}
 	at, fixed := line.LiteralAddr()
 	switch {
 	case line.Unix != "":
@@ -62,6 +64,7 @@ func (s *Server) ConfigLine() config.ServerLine {
 		ServerParams: s.ServerParams,
 		Discovery:    q.Discovery,
 		Locality:     s.Locality,
+		Priorities:   s.Priorities,
 	}
 }
 
@@ -95,10 +98,15 @@ func (s *Server) LineID(upstream config.UpstreamKey) ServerID {
 // equal reports whether two servers are the same in every field.
 func (s *Server) equal(o *Server) bool {
 	return s.ID == o.ID && s.Name == o.Name && slices.Equal(s.Addrs, o.Addrs) && s.DNSQuery == o.DNSQuery &&
-		s.Port == o.Port && s.ParentLineID == o.ParentLineID && s.ServerParams == o.ServerParams &&
+		s.Port == o.Port && s.ParentLineID == o.ParentLineID && s.ServerParams == o.ServerParams && s.Priorities == o.Priorities && s.priority == o.priority &&
 		s.Locality == o.Locality && s.Terminating == o.Terminating && s.idHasAddress == o.idHasAddress && s.drainDeadline == o.drainDeadline
 }
 
 func (s *Server) isValidFor(m *config.BalancingMethod) bool {
-	return s.Check() == nil && (!s.Backup || m.AllowsBackup())
+	return s.Check() == nil && !s.isUnsupportedBackup(m)
+}
+
+// isUnsupportedBackup reports whether s is a backup server that m does not allow. Every method allows those of priorities=all.
+func (s *Server) isUnsupportedBackup(m *config.BalancingMethod) bool {
+	return s.Backup && !m.AllowsBackup() && s.Priorities != config.AllPriorities
 }

@@ -21,7 +21,7 @@ func HashServerLines(servers []config.UpstreamServer) uint64 {
 		if d := s.Discovery; !d.IsZero() {
 			text = appendValues(text, d.Provider, d.Tags, d.Datacenter, d.Namespace, d.Port)
 		}
-		for _, optional := range []string{s.Discovery.IPFamily, s.Locality} {
+		for _, optional := range []string{s.Discovery.IPFamily, s.Locality, s.Priorities} {
 			if optional != "" {
 				text = appendValues(text, optional)
 			}
