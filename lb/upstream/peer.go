@@ -114,6 +114,7 @@ type peerRecord struct {
 	indexInGroup         int32
 	counters             *peerCounters // nil until a peer of its group is picked; they take twice as much memory as the other fields
 	failure              *peerFailure  // nil unless the upstream is sticky and the peer fails
+	sticky               *stickyRecord // nil until it is needed
 }
 
 // readCounters returns the peer's counters, which the caller must not modify.
