@@ -60,6 +60,7 @@ type commandOptions struct {
 	ifVersion                *int
 	diffExitCode             bool
 	ifNotExists              bool
+	untilGone, onlyAbsent    bool
 	localDir                 string
 	requestID                string
 	changeReason             string
@@ -260,6 +261,8 @@ func (o *commandOptions) targets() map[string]any {
 		"--now":           &o.skipRolloutWatch,
 		"--dry-run":       &o.dryRun,
 		"--skip-impaired": &o.skipImpaired,
+		"--until-gone":    &o.untilGone,
+		"--absent":        &o.onlyAbsent,
 		"--if-version":    o.setIfVersion,
 		ifNotExistsOption: &o.ifNotExists,
 		"--local-dir":     &o.localDir,

@@ -264,6 +264,8 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 			"backup":   "Without a quorum, save this node's possibly stale state",
 			"restore":  "Accept another cluster's backup; skip what cannot be decrypted",
 		}[v.name]},
+		{"--until-gone", "End the drain once the address has left service discovery"},
+		{"--absent", "Clear only the admin states of addresses that have left discovery"},
 		{"--cpu-profile TIME", "Length of the CPU profile, up to 30s; 0 skips it (default: 5s)"},
 		{"--check", "Verify the backup file without restoring it"},
 		{"--request ID", "Request ID for a retry after exit code 5; the change applies at most once"},

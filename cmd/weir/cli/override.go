@@ -62,7 +62,15 @@ func writeOverrides(w io.Writer, lines []string) {
 	fmt.Fprintln(w, servers.ResetOverridesHint)
 }
 
+func resetOptionNames() []string { return append(optionsForWritesWithReason(), "--absent") }
+
 func resetUpstream(ctx context.Context, e *commandInvocation) error {
+	if len(e.args) == 0 && e.opts.onlyAbsent {
+		return resetAbsentAddresses(ctx, e)
+	}
+	if len(e.args) == 0 {
+		return &usageError{"usage: weir upstream reset UPSTREAM [SERVER]"}
+	}
 	server := ""
 	if len(e.args) > 1 {
 		server = e.args[1]
@@ -70,17 +78,62 @@ func resetUpstream(ctx context.Context, e *commandInvocation) error {
 			return &usageError{"the server name is empty"}
 		}
 	}
-	done, err := servers.ResetEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "server": server})
+	done, err := e.reset(ctx, e.args[0], server)
+	if err != nil {
+		return err
+	}
+	return e.printResetResult(done, fmt.Sprintf("upstream %s: nothing to reset", e.args[0]))
+}
+
+// resetAbsentAddresses implements `weir upstream reset --absent` for all upstreams. A refusal for one does not stop the others.
+func resetAbsentAddresses(ctx context.Context, e *commandInvocation) error {
+	overrides, err := servers.OverridesEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return explainOldVersionError(err)
 	}
+	var upstreams []string
+	for _, o := range overrides {
+		if o.AdminState != "" { // an older weir marks none as absent, and should say so
+			upstreams = append(upstreams, o.Upstream)
+		}
+	}
+	total := servers.ResetResult{Reset: []servers.Override{}}
+	var refusal error
+	for _, name := range slices.Compact(upstreams) {
+		done, err := e.reset(ctx, name, "")
+		e.client.RequestID = "" // it stands for one change; a repetition of the others is harmless
+		switch {
+		case err == nil:
+			total = servers.ResetResult{Result: done.Result, Reset: append(total.Reset, done.Reset...)}
+		case admin.CodeOf(err) == admin.Conflict:
+			refusal = err
+		default:
+			return err
+		}
+	}
+	if refusal != nil {
+		return refusal
+	}
+	return e.printResetResult(total, "nothing to reset")
+}
+
+func (e *commandInvocation) reset(ctx context.Context, upstream, server string) (servers.ResetResult, error) {
+	params := admin.Params{"upstream": upstream, "server": server}
+	if e.opts.onlyAbsent {
+		params["absent"] = "true"
+	}
+	done, err := servers.ResetEndpoint.Call(ctx, e.client, params)
+	return done, explainUnknownName(explainOldVersionError(err), "absent", "--absent")
+}
+
+func (e *commandInvocation) printResetResult(done servers.ResetResult, textIfNone string) error {
 	return e.printResult(done, func(w io.Writer) {
 		for i := range done.Reset {
 			o := &done.Reset[i]
 			fmt.Fprintln(w, escapeUnprintable(fmt.Sprintf("upstream %s: server %s reset (was: %s)", o.Upstream, o.Server, o.Summary())))
 		}
 		if len(done.Reset) == 0 {
-			fmt.Fprintln(w, escapeUnprintable(fmt.Sprintf("upstream %s: nothing to reset", e.args[0])))
+			fmt.Fprintln(w, escapeUnprintable(textIfNone))
 		}
 		if done.Note != "" {
 			fmt.Fprintln(w, escapeUnprintable(done.Note))
@@ -92,6 +145,17 @@ func resetUpstream(ctx context.Context, e *commandInvocation) error {
 func explainOldVersionError(err error) error {
 	if control.IsUnsupported(err) {
 		return errors.New(`the running weir is an older version that lacks this command; run "weir upgrade" first`)
+	}
+	return err
+}
+
+// explainUnknownName replaces the error that an older weir returns for the field or query parameter that an option sets.
+func explainUnknownName(err error, name, option string) error {
+	if admin.CodeOf(err) != admin.BadRequest {
+		return err
+	}
+	if text := err.Error(); strings.Contains(text, `unknown field "`+name+`"`) || strings.Contains(text, `unknown query parameter "`+name+`"`) {
+		return fmt.Errorf(`the running weir is an older version that lacks %s; run "weir upgrade" first`, option)
 	}
 	return err
 }

@@ -26,7 +26,7 @@ func upstreamSubcommands() []subcommand {
 		{"down", "UPSTREAM SERVER", "Stop sending requests to a server", 2, 2, optionsForWritesWithReason(), adminStateHandler("down")},
 		{"up", "UPSTREAM SERVER", "Enable a server, even if it is configured as down", 2, 2, optionsForWritesWithReason(), adminStateHandler("up")},
 		{"remove", "UPSTREAM SERVER", "Remove a server", 2, 2, optionsForWritesWithReason(), removeServer},
-		{"reset", "UPSTREAM [SERVER]", "Discard runtime changes and use the configuration file", 1, 2, optionsForWritesWithReason(), resetUpstream},
+		{"reset", "UPSTREAM [SERVER]", "Discard runtime changes and use the configuration file", 0, 2, resetOptionNames(), resetUpstream},
 		{"history", "[UPSTREAM]", "List recent runtime changes", 0, 1, optionsForReadCommands(), showUpstreamHistory},
 		{"undo", "CHANGE", "Undo a change, by its number in the history", 1, 1, optionsForWritesWithReason(), undoChange},
 	}
@@ -210,8 +210,9 @@ func adminStateHandler(kind string) func(context.Context, *commandInvocation) er
 // setAdminState sets the admin state of the server that the arguments name.
 func (e *commandInvocation) setAdminState(ctx context.Context, kind string) (admin.Result, error) {
 	e.client.Reason = "" // it is in the body
-	edit := servers.ServerEdit{AdminState: &kind, Reason: e.opts.changeReason}
-	return servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
+	edit := servers.ServerEdit{AdminState: &kind, Reason: e.opts.changeReason, UntilGone: e.opts.untilGone}
+	result, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
+	return result, explainUnknownName(err, "until_gone", "--until-gone")
 }
 
 func removeServer(ctx context.Context, e *commandInvocation) error {

@@ -16,7 +16,7 @@ import (
 )
 
 func drainOptionNames() []string {
-	return append(optionsForWritesWithReason(), "--until-idle", "--timeout")
+	return append(optionsForWritesWithReason(), "--until-idle", "--until-gone", "--timeout")
 }
 
 // defaultIdleTimeout is how long a command waits for a server to become idle, unless twice the required idle time is longer.
