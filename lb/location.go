@@ -226,6 +226,7 @@ func (c *compiler) compileContent(l *site.Location) error {
 		if err != nil {
 			return err
 		}
+		c.countStickyUseEarly(l, h, fetcher)
 		l.Handlers = append(l.Handlers, h)
 	default:
 		h, err := c.compileFileHandler(l)

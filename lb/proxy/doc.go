@@ -27,6 +27,8 @@
 //	lifecycle.go     how the two directions of an exchange end
 //	incoming.go      reading the response body
 //	sticky.go        sticky sessions; roll.go identifies the clients that a roll moves
+//	detour.go        responses of another server than the client's own
+//	pendinguse.go    counting a request as use of its sticky server before the pick
 //	target.go        finding the upstream for a request
 //	probe.go         health check requests
 //	explain.go       tracing the choice of peer

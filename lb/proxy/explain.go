@@ -54,5 +54,9 @@ func (x *upstreamFetch) explainSticky(list []upstream.PickCandidate) {
 			}
 		}
 		x.r.Explainf("sticky: %q binds the request to %s", x.stickyID, server)
+		if hold := x.sticky.hold; hold.On {
+			x.r.Explainf("sticky_hold: the request waits up to %v while its server is full or being rechecked, and a detour does not move the client",
+				hold.Time)
+		}
 	}
 }

@@ -108,6 +108,8 @@ type upstreamFetch struct {
 	wallClockOffsetNanos int64 // offset from monotonic time (wire.Now) to Unix time, in ns; set only with sticky sessions
 	stickyLookupAt       int64 // when the request's sticky peer was looked up
 	leftForStickyPeer    bool  // see restartAtStickyPeer
+	isDetour             bool  // another server than the client's has responded, and the client stays with its own
+	variables            request.VariableSnapshot
 
 	http2Client      *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
 	stream           *http2.ClientStream // the stream opened on http2Client
@@ -235,6 +237,7 @@ func (x *upstreamFetch) elapsed() time.Duration {
 // freeIfNoResponse frees x unless Fetch returned it as the response body, so it cleans up after a failure or panic.
 func (x *upstreamFetch) freeIfNoResponse() {
 	if !x.hasResponse {
+		x.endPendingUse()
 		x.free()
 	}
 }

@@ -11,8 +11,7 @@ import (
 // waitInQueue waits in the upstream's queue until a peer is available or the client disconnects. It blocks the
 // request's goroutine and starts no other.
 func (x *upstreamFetch) waitInQueue(reason error) (*upstream.Peer, error) {
-	canWait := x.Pool.HasQueue() || x.PickArgs.MustBorrowSlot()
-	if !canWait || x.r.Explanation != nil {
+	if !x.Pool.MayWait(&x.PickArgs) || x.r.Explanation != nil {
 		return nil, reason
 	}
 	canceled := make(chan struct{})

@@ -31,6 +31,9 @@ func (x *upstreamFetch) applyCanaryRelease() *canary.Counters {
 	side, reason, evaluated := x.chooseStableOrCanary()
 	x.Target = &rel.TargetsBySide[side].UpstreamTarget
 	x.sticky = rel.TargetsBySide[side].Sticky
+	if x.sticky == nil {
+		x.endPendingUse()
+	}
 	if x.r.ExplainEnabled() {
 		x.r.Explainf("release: %s to %s at %d%%; the request goes to the %s side, %s: %s", rel.Upstream, rel.To, rel.Percent, side, x.Target.Name, reason)
 	}

@@ -150,6 +150,9 @@ func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome,
 	x.notifyAttemptEnded(f.message)
 	const notPeerFailure = config.NextUpstreamOnHTTP403 | config.NextUpstreamOnHTTP404 | config.NextUpstreamOnDenied
 	next := f.retryCondition&notPeerFailure != 0 || (f.unprocessedByPeer && !f.refusedRepeatedly)
+	if x.sticky != nil {
+		x.prepareStickyRetry(f)
+	}
 	decision := connpool.GiveUp
 	if !f.causedByClient && !f.isLocalError && x.mayRetry(f.retryCondition) {
 		decision = connpool.Retry

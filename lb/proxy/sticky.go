@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 	"time"
@@ -20,6 +21,7 @@ type StickySettings struct {
 	learnOnResponseHeader                                 bool
 	isSynced                                              bool          // sticky learn has the sync parameter
 	cookie                                                *stickyCookie // nil unless weir sets the cookie
+	hold                                                  config.StickyHold
 }
 
 // stickyCookie is the cookie of `sticky cookie`, which binds a client to one upstream server.
@@ -40,7 +42,7 @@ type stickyCookie struct {
 // NewSticky compiles a sticky directive. It returns nil if there is none.
 func NewSticky(t *variable.Table, conf *config.Sticky) (*StickySettings, error) {
 	c := compiler{varTable: t}
-	s := &StickySettings{learnOnResponseHeader: conf.Learn.AfterHeader, isSynced: conf.Learn.Sync}
+	s := &StickySettings{learnOnResponseHeader: conf.Learn.AfterHeader, isSynced: conf.Learn.Sync, hold: conf.Hold}
 	switch conf.Kind {
 	case config.NotSticky:
 		return nil, nil
@@ -96,11 +98,13 @@ func (x *upstreamFetch) lookupStickyPeer() {
 	x.wallClockOffsetNanos = time.Now().UnixNano() - x.Now
 	x.PickArgs.Now = x.Now
 	x.Pool.BindSticky(&x.PickArgs, &x.stickyState, x.stickyID, x.wallTime().Unix())
+	x.PickArgs.SetHold(x.sticky.hold, x.r.Explanation == nil)
 	x.stickyLookupAt = x.Now
 	x.leftForStickyPeer = false
 	if x.Pool.HasRoll() {
 		x.identifyClient()
 	}
+	x.isDetour = false
 	if x.Pool.HasOutage() {
 		x.preferReturnedStickyPeer()
 	}
@@ -110,9 +114,15 @@ func (x *upstreamFetch) lookupStickyPeer() {
 func (x *upstreamFetch) wallTime() time.Time { return time.Unix(0, x.wallClockOffsetNanos+x.Now) }
 
 // saveStickyPeer binds the client's sticky session to the peer that responded, in the cookie or the session table.
-// Failed attempts create no binding.
+// Failed attempts and detours create no binding.
 func (x *upstreamFetch) saveStickyPeer() {
+	x.endPendingUse()
+	x.isDetour = x.sticky.hold.On && x.Target.PeerPool.Load().IsDetour(&x.PickArgs)
+	if x.isDetour && x.sticky.hold.Time > 0 {
+		x.keepClientCookies()
+	}
 	switch s := x.sticky; {
+	case s.cookie != nil && x.isDetour:
 	case s.cookie != nil:
 		x.setCookie(s.cookie)
 	case s.learnOnResponseHeader || x.Pool.IsSessionTableReplica():
@@ -140,6 +150,9 @@ func (x *upstreamFetch) learnSession() {
 	if len(id) == 0 {
 		id = x.stickyID
 		create = false
+	}
+	if x.isDetour && bytes.Equal(id, x.stickyID) {
+		return
 	}
 	x.Pool.LearnSession(&x.PickArgs, id, create, x.wallTime().UnixNano())
 }

@@ -41,6 +41,9 @@ func (x *upstreamFetch) findTarget() int {
 	}
 	x.Target = &target.UpstreamTarget
 	x.sticky = target.Sticky
+	if x.sticky != nil {
+		x.countUseUntilPick(target)
+	}
 	x.canaryRelease = target.CanaryRelease.Load()
 	x.useTLS = secure
 	var err error

@@ -67,6 +67,9 @@ type Resource interface {
 // Attach registers res to be released when the request ends, for whatever reason.
 func (r *Request) Attach(res Resource) { r.attachedResources = append(r.attachedResources, res) }
 
+// Attached returns the attached resources. The result is read-only.
+func (r *Request) Attached() []Resource { return r.attachedResources }
+
 // Release releases all attached resources.
 func (r *Request) Release() {
 	for i, res := range r.attachedResources {

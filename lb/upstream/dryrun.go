@@ -8,7 +8,7 @@ func (p *Pool) CloneForDryRun() *Pool {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	next := *p
-	next.shared = &sharedPoolState{nextSlowStartStep: p.shared.nextSlowStartStep}
+	next.shared = &sharedPoolState{nextSlowStartStep: p.shared.nextSlowStartStep, peerChecker: p.shared.peerChecker}
 	p.shared.copyRollTo(next.shared)
 	next.method = newMethod(&p.methodConfig, p.defaultHashMapping, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	next.primary = p.primary.deepCopy(next.shared)
@@ -48,6 +48,9 @@ func (g *peerGroup) deepCopy(s *sharedPoolState) *peerGroup {
 			minSlowStartNanos:    old.minSlowStartNanos,
 			failureReportedAt:    old.failureReportedAt,
 			avgLatenciesMillis:   old.avgLatenciesMillis,
+		}
+		if old.sticky != nil {
+			r.sticky = &stickyRecord{failureRun: old.sticky.failureRun}
 		}
 		next.records[i] = r
 		next.rrStates[i] = &t

@@ -83,7 +83,7 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 		if c.Reason == ReasonEjected && c.Peer == picked {
 			c.Reason = ReasonLastResort
 		}
-		if c.Reason != ReasonNotPreferred {
+		if c.Reason != ReasonNotPreferred && (c.Reason != ReasonMaxFails || c.Peer != picked) {
 			continue
 		}
 		switch {
@@ -100,14 +100,6 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 		}
 	}
 	return picked, list, err
-}
-
-// IsStickyTo reports whether the request's sticky session is bound to peer p.
-func (a *PickArgs) IsStickyTo(p *Peer) bool {
-	if id := a.StickyServerID; id != 0 {
-		return id == p.ID || id == p.aliasID || id == p.addressID()
-	}
-	return len(a.PlainStickyID) > 0 && string(a.PlainStickyID) == p.StickyID
 }
 
 // candidates lists all peers with the reason each cannot be picked now. Eligible peers get ReasonNotPreferred.
@@ -146,7 +138,7 @@ func (p *Pool) skipReason(g *peerGroup, i int, a *PickArgs, now int64) PickReaso
 	case StateEjected:
 		return ReasonEjected
 	case StateDraining:
-		if !a.IsStickyTo(peer) {
+		if peer.admissionPolicy != admitAll && !a.IsStickyTo(peer) {
 			return ReasonDraining
 		}
 	}

@@ -266,22 +266,6 @@ func (p *Peer) isTakenOut() bool {
 	return state == StateDown || state == StateChecking || p.stateInputs.Ejected
 }
 
-// findStickyPeer returns the peer that a request is bound to, or nil. The lock must be held.
-func (p *Pool) findStickyPeer(a *PickArgs) *Peer {
-	if !a.hasStickyServer() {
-		return nil
-	}
-	if i := p.primary.stickyPeerIndex(a); i >= 0 {
-		return &p.primary.peers[i]
-	}
-	if p.backup != nil && !p.sticky.SkipsBackups {
-		if i := p.backup.stickyPeerIndex(a); i >= 0 {
-			return &p.backup.peers[i]
-		}
-	}
-	return nil
-}
-
 // ForgetAttempts lets a request that holds no peer start again, and takes back its sticky miss.
 func (p *Pool) ForgetAttempts(a *PickArgs) {
 	p.shared.mu.Lock()
@@ -291,5 +275,7 @@ func (p *Pool) ForgetAttempts(a *PickArgs) {
 	}
 	a.countedStickyMiss = false
 	a.triedStickyBackupPlusOne = 0
+	a.triedBothStickyBackups = false
+	a.hasLeftStickyServer = false
 	a.pickProgress = pickProgress{}
 }

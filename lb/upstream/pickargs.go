@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/stickymiss"
 )
 
@@ -22,6 +23,8 @@ type PickArgs struct {
 	// are zero for a request without a sticky session. See Pool.BindSticky.
 	PlainStickyID  []byte
 	StickyServerID ServerID
+	// PendingUse is ended by the pick of a sticky request. The caller must end it in all other cases.
+	PendingUse PendingUse
 
 	pool                     *Pool // the pool that the indexes in triedPeers refer to
 	pickedPeer               *Peer // the peer that was picked and not yet released
@@ -34,6 +37,12 @@ type PickArgs struct {
 	stickyMissCause          stickymiss.Cause
 
 	clientHash uint64 // see AddToClientHash
+
+	hold                    config.StickyHold
+	heldUntil               int64 // when the wait for the sticky server ends; 0 if there is none, or it has ended
+	hasFailedAtStickyServer bool  // set only with hold.On
+	hasLeftStickyServer     bool  // see LeaveStickyServer
+	triedBothStickyBackups  bool  // also the other address of the peer in triedStickyBackupPlusOne
 
 	sharedAt int64     // when a sharedPeer counted the attempt, or 0
 	borrower *borrower // set between Pick and WaitForPeer

@@ -234,12 +234,12 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	if a.lastPeer == nil {
 		p.shared.countDemand()
 	}
-	if p.shared.queue.first != nil && p.HasQueue() { // requests are waiting in the upstream's queue, so this one must not get a peer before them
+	if p.shared.queue.first != nil && p.mustQueue(a) {
 		return nil, ErrNoLiveUpstreams
 	}
 	peer := p.pick(a)
 	if peer == nil {
-		if !p.HasQueue() && !a.MustBorrowSlot() { // otherwise the request may still get its peer
+		if !p.MayWait(a) {
 			p.countUnavailableStickyPeer(a)
 			p.recordRejection(a, ErrNoLiveUpstreams)
 		}
@@ -265,6 +265,9 @@ func (p *Pool) selectPeer(a *PickArgs) (*peerGroup, int) {
 	if a.Now >= p.shared.nextSlowStartStep {
 		p.updateSlowStartWeights(a.Now)
 	}
+	if a.MayBeHeld() && p.mustWaitForStickyServer(a) {
+		return nil, -1
+	}
 	if g, i := p.choosePeer(a); i >= 0 {
 		return g, i
 	}
@@ -279,6 +282,8 @@ func (p *Pool) startAttempt(a *PickArgs, g *peerGroup, i int) *Peer {
 	}
 	if a.hasStickyServer() {
 		p.countStickyAttempt(a, peer)
+		a.PendingUse.End(a.Now)
+		a.peerHadFailures = a.peerHadFailures || peer.record.sticky.hasFailureRun()
 	}
 	if p.methodConfig.Inflight {
 		a.countedAsInflight = true
@@ -331,7 +336,11 @@ func (p *Pool) chooseBackup(a *PickArgs, now int64) int {
 	a.usingBackups = true
 	a.triedPeers.clear()
 	if a.triedStickyBackupPlusOne > 0 {
-		a.triedPeers.add(int(a.triedStickyBackupPlusOne - 1))
+		tried := int(a.triedStickyBackupPlusOne - 1)
+		a.triedPeers.add(tried)
+		if other := p.backup.otherAddrIndex(tried); other >= 0 && a.triedBothStickyBackups {
+			a.triedPeers.add(other)
+		}
 	}
 	i := p.method.pick(p.backup, a, now)
 	if i < 0 && p.HasQueue() {
@@ -344,14 +353,10 @@ func (p *Pool) chooseBackup(a *PickArgs, now int64) int {
 // stickyBackupIndex returns the index of the available backup peer that the request is bound to, or -1. A client that was
 // bound while the primary servers were down keeps its server after they recover.
 func (p *Pool) stickyBackupIndex(a *PickArgs, now int64) int {
-	if a.usingBackups || p.backup == nil || a.triedStickyBackupPlusOne > 0 || p.primary.stickyPeerIndex(a) >= 0 {
+	if a.usingBackups || p.backup == nil || p.primary.stickyPeerIndex(a) >= 0 {
 		return -1
 	}
-	i := p.backup.stickyPeerIndex(a)
-	if i < 0 || !p.backup.acceptsSticky(i, now) {
-		return -1
-	}
-	return i
+	return p.backup.availableStickyIndex(a, now)
 }
 
 // recordPick updates peer i's counters and marks it as tried.
@@ -384,6 +389,7 @@ func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
 	case peer.Backup == a.usingBackups: // otherwise triedPeers refers to the other group
 		a.triedPeers.add(i)
 	case peer.Backup:
+		a.triedBothStickyBackups = a.triedStickyBackupPlusOne > 0
 		a.triedStickyBackupPlusOne = int32(i) + 1
 	}
 	return peer
@@ -404,24 +410,29 @@ func (g *peerGroup) pickSticky(a *PickArgs, now int64) int {
 	if !a.hasStickyServer() {
 		return -1
 	}
-	i := g.stickyPeerIndex(a)
-	if i < 0 || a.triedPeers.has(i) || !g.acceptsSticky(i, now) {
-		return -1
-	}
-	return i
+	return g.availableStickyIndex(a, now)
+}
+
+func (g *peerGroup) availableStickyIndex(a *PickArgs, now int64) int {
+	b := g.findStickyBackend(a)
+	return b.availableIndex(a, now)
 }
 
 // hasStickyServer reports whether the request has a sticky server.
 func (a *PickArgs) hasStickyServer() bool { return a.StickyServerID != 0 || len(a.PlainStickyID) > 0 }
 
-// acceptsSticky reports whether the peer at index i can take requests that are bound to it.
-func (g *peerGroup) acceptsSticky(i int, now int64) bool {
-	s := &g.pickStates[i]
+// acceptsSticky reports whether the peer at index i can take a request that is bound to it.
+func (g *peerGroup) acceptsSticky(a *PickArgs, i int, now int64) bool {
 	peer := &g.peers[i]
-	if s.hotState.activeConns >= peer.maxConns {
-		return false
+	return peer.pickState.hotState.activeConns < peer.maxConns && peer.admitsSticky(a, now)
+}
+
+// admitsSticky is peerGroup.acceptsSticky without regard to max_conns.
+func (p *Peer) admitsSticky(a *PickArgs, now int64) bool {
+	if s := p.pickState; p.admissionPolicy != admitNone && s.withinFailLimit(s.hotState, now) {
+		return true
 	}
-	return (peer.admissionPolicy != admitNone && s.withinFailLimit(s.hotState, now)) || peer.record.failure.admits(peer, now)
+	return p.record.failure.admits(p, now) || p.isRecheckedBy(a)
 }
 
 func (p *Pool) group(backup bool) *peerGroup {

@@ -20,7 +20,11 @@ func (p *Pool) clearFailsIfRecovered(a *PickArgs, now int64) {
 	}
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
-	if r := a.pickedPeer.record; r.lastFailureAtSeconds < r.hotState.failPeriodStart {
+	r := a.pickedPeer.record
+	if r.sticky != nil {
+		r.sticky.failureRun = failureRun{}
+	}
+	if r.lastFailureAtSeconds < r.hotState.failPeriodStart {
 		p.reenablePeer(a.pickedPeer, now)
 	}
 }

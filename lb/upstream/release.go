@@ -42,6 +42,9 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 		}
 		disabled = !p.isSinglePeer && peer.recordFailure(o.Now)
 		peer.reportFailure(o.Now, disabled)
+		if p.IsSticky() {
+			a.recordStickyFailure(peer, &o)
+		}
 		if r.hotState.fails >= peer.pickState.maxFails || r.failure != nil {
 			p.recordFailedAttempt(peer, a, &o)
 		}

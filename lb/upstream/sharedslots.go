@@ -152,27 +152,58 @@ func (l *sharedLoad) markWantedPeers() (queued int32) {
 	if q.first == nil || !l.hasLimits {
 		return 0
 	}
-	if s := q.first.awaitedPeer; s != nil {
-		s.markQueued(q.first)
-		return 1
+	return l.upstream.Pool().markPeersForQueue(l.upstream.now() / int64(time.Second))
+}
+
+// markPeersForQueue marks the peers that serveQueue could give to a request if they had a slot, and returns how many slots it can use.
+func (p *Pool) markPeersForQueue(now int64) (queued int32) {
+	q := &p.shared.queue
+	isBlocked := false
+	takesAnySlot := false
+	for w := q.first; w != nil && (!isBlocked || p.IsSticky()); w = w.next {
+		if w.args.pool != p {
+			w.args.switchPool(p)
+		}
+		switch {
+		case w.isHeld || isBlocked:
+			if p.markStickyServerFor(w, now) {
+				queued++
+			}
+		case w.awaitedPeer != nil:
+			w.awaitedPeer.markQueued(w)
+			queued++
+		default:
+			p.markPeersFor(w, now)
+			takesAnySlot = true
+		}
+		isBlocked = isBlocked || w.blocksOthers()
 	}
-	p := l.upstream.Pool()
-	now := l.upstream.now() / int64(time.Second)
-	for w := q.first; w != nil; w = w.next {
-		p.markPeersFor(w, now)
-		if !w.isRetry { // no later request gets a peer before this one
-			break
+	if takesAnySlot {
+		return int32(q.length)
+	}
+	return queued
+}
+
+// markStickyServerFor is markPeersFor for a request that can get only its sticky server. It reports whether a slot there would help.
+func (p *Pool) markStickyServerFor(w *waiter, now int64) (isMarked bool) {
+	a := w.args
+	own := p.findStickyBackend(a)
+	for _, i := range own.indexes() {
+		s := own.group.records[i].shared
+		if s == nil || s.isFullOfStalledRequests() {
+			continue
+		}
+		if own.mayTry(a, i) && own.group.peers[i].admitsSticky(a, now) {
+			s.markQueued(w)
+			isMarked = true
 		}
 	}
-	return int32(q.length)
+	return isMarked
 }
 
 // markPeersFor marks the peers that a queued request could use if it had a slot.
 func (p *Pool) markPeersFor(w *waiter, now int64) {
 	a := w.args
-	if a.pool != p {
-		a.switchPool(p)
-	}
 	usesEjected := len(p.ejectedPeers) > 0 && !p.hasBusyPeer(a, now)
 	for _, g := range p.groups() {
 		for i, r := range g.records {

@@ -17,3 +17,14 @@ type failureRun struct {
 	firstAt, lastAt int64
 	isUnresponsive  bool // the last attempt could not connect, or timed out
 }
+
+// stickyRecord returns r.sticky, which it creates if necessary. The upstream's lock must be held.
+func (r *peerRecord) stickyRecord() *stickyRecord {
+	if r.sticky == nil {
+		r.sticky = new(stickyRecord)
+	}
+	return r.sticky
+}
+
+// hasFailureRun reports whether an attempt has failed since the peer last responded. r may be nil.
+func (r *stickyRecord) hasFailureRun() bool { return r != nil && r.failureRun.count > 0 }

@@ -24,6 +24,21 @@ const pastUsePruneInterval = int64(time.Hour)
 
 // use returns the use of the peer at time now. ok is false if it has had no request. The upstream's lock must be held.
 func (r *peerRecord) use(now int64) (u idle.Use, ok bool) {
+	u, ok = r.useByAttempts(now)
+	if r.sticky == nil {
+		return u, ok
+	}
+	if pending := int(r.sticky.pending.Load()); pending > 0 {
+		return idle.Use{InFlight: u.InFlight + pending}, true
+	}
+	endedAt := r.sticky.pendingEndedAt.Load()
+	if age := time.Duration(max(now-endedAt, 0)); endedAt != 0 && (!ok || age < u.Age) {
+		return idle.Use{Age: age}, true
+	}
+	return u, ok
+}
+
+func (r *peerRecord) useByAttempts(now int64) (u idle.Use, ok bool) {
 	switch c := r.counters; {
 	case r.hotState.activeConns > 0:
 		return idle.Use{InFlight: int(r.hotState.activeConns)}, true

@@ -1,0 +1,52 @@
+package upstream
+
+import "github.com/weir-lb/weir/lb/sticky"
+
+// PendingUse counts a request as use of its sticky server before it has got a peer: while its body is read, and while it is delayed,
+// authorized or queued. The server is not idle meanwhile. The zero value counts nothing.
+type PendingUse struct{ record *stickyRecord }
+
+// IsActive reports whether u counts a request.
+func (u *PendingUse) IsActive() bool { return u.record != nil }
+
+// End ends the use at time now, on the clock of PickArgs.Now. It may be called again.
+func (u *PendingUse) End(now int64) {
+	if r := u.record; r != nil {
+		u.record = nil
+		r.pendingEndedAt.Store(now) // first, so that the server never seems to have been idle
+		r.pending.Add(-1)
+	}
+}
+
+// BeginUse returns the use of the server that value, a sticky ID, names. Unlike BindSticky it counts no sticky miss, and it waits for
+// other nodes only if queryCluster is set. t is scratch space, and now is in Unix seconds.
+func (p *Pool) BeginUse(t *sticky.State, value []byte, now int64, queryCluster bool) PendingUse {
+	policy := p.sticky
+	if !queryCluster {
+		policy.QueryCluster = nil
+		policy.AwaitCookieKey = nil
+	}
+	var a PickArgs
+	a.StickyServerID, a.PlainStickyID = policy.Resolve(t, stickyPeers{p}, value, now)
+	return p.beginUse(&a)
+}
+
+// beginUse returns the use of the server that a request is bound to, unless the client is about to leave that.
+func (p *Pool) beginUse(a *PickArgs) PendingUse {
+	b := p.findStickyBackend(a)
+	for _, i := range b.indexes() {
+		if peer := &b.group.peers[i]; peer.mayHaveSessions() {
+			return peer.beginUse()
+		}
+	}
+	return PendingUse{}
+}
+
+func (p *Peer) beginUse() PendingUse {
+	p.poolState.mu.Lock()
+	defer p.poolState.mu.Unlock()
+	p.poolState.wasUsed = true
+	r := p.record.stickyRecord()
+	r.pending.Add(1)
+	return PendingUse{record: r}
+}
