@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -16,6 +17,9 @@ type HealthCheck struct {
 	Match     *Match // expected response; if nil, any status from 200 to 399
 	MatchName string
 	Port      uint16 // port to check; 0 uses the upstream server's port
+
+	Drain     *Match // a response that satisfies it drains the server; may be nil
+	DrainName string
 
 	Local      bool // every cluster node checks every server itself
 	Mandatory  bool // a new server gets no requests before its first check has passed
@@ -54,7 +58,7 @@ func setHealthCheck(s *blockScope, d *Directive) error {
 			return d.Pos.Errorf(`duplicate parameter "%s"`, p)
 		}
 		ok := false
-		switch onlyHTTP := name == "uri" || name == "type" || name == "keepalive_time"; {
+		switch onlyHTTP := slices.Contains([]string{"uri", "type", "keepalive_time", "drain"}, name); {
 		case s.blockType != InStreamServer:
 			ok = h.parseParam(p)
 		case p == "udp":
@@ -73,6 +77,10 @@ func setHealthCheck(s *blockScope, d *Directive) error {
 		return d.Pos.Errorf(`"persistent" requires "mandatory"`)
 	case h.GRPC && (seen["uri"] || seen["match"]):
 		return d.Pos.Errorf(`"type=grpc" cannot be used with "uri" or "match"`)
+	case h.GRPC && seen["drain"]:
+		return d.Pos.Errorf(`"type=grpc" cannot be used with "drain"`)
+	case h.DrainName != "" && h.DrainName == h.MatchName:
+		return d.Pos.Errorf(`"drain" and "match" must name different blocks`)
 	case !h.GRPC && (seen["grpc_service"] || seen["grpc_status"]):
 		return d.Pos.Errorf(`"grpc_service" and "grpc_status" require "type=grpc"`)
 	}
@@ -134,6 +142,9 @@ func (h *HealthCheck) parseProbeParam(name, v string) (ok bool) {
 	case "match":
 		h.MatchName = v
 		ok = v != ""
+	case "drain":
+		h.DrainName = v
+		ok = v != ""
 	case "type":
 		h.GRPC = v == "grpc"
 		ok = v == "grpc" || v == "http"
@@ -178,6 +189,12 @@ func (b *builder) resolveHealthCheckMatch(block *HTTP, h *HealthCheck) error {
 		h.Match = findDeclared[Match](b, block, "match", h.MatchName)
 		if h.Match == nil {
 			return h.Pos.Errorf(`unknown match "%s"`, h.MatchName)
+		}
+	}
+	if h.DrainName != "" {
+		h.Drain = findDeclared[Match](b, block, "match", h.DrainName)
+		if h.Drain == nil {
+			return h.Pos.Errorf(`unknown match "%s"`, h.DrainName)
 		}
 	}
 	return nil

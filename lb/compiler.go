@@ -30,6 +30,8 @@ type pendingHealthCheck struct {
 	upstream *upstreamState
 	fetcher  *proxy.Fetcher // connects to the upstream peers for the health check's probes
 	matcher  health.ResponseMatcher
+
+	drainMatcher health.ResponseMatcher // may be nil
 }
 
 // compiler builds a generation. Every step that can fail runs here, before the running generation is touched.

@@ -36,6 +36,13 @@ func (c *compiler) collectHealthChecks(l *site.Location, fetcher *proxy.Fetcher)
 				return err
 			}
 		}
+		if w.conf.Drain != nil {
+			var err error
+			w.drainMatcher, err = health.NewMatch(c.g.varTable, w.conf.Drain)
+			if err != nil {
+				return err
+			}
+		}
 		c.pendingHealthChecks = append(c.pendingHealthChecks, w)
 	}
 	return nil
@@ -102,7 +109,7 @@ func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check
 	uri := h.URI
 	o := proxy.ProbeOptions{
 		Headers:  [][2]string{{"User-Agent", "weir/" + c.b.options.Version + " (health check)"}},
-		ReadBody: w.matcher.WantsBody(), KeepAlive: h.KeepaliveTime > 0,
+		ReadBody: w.matcher.WantsBody() || (w.drainMatcher != nil && w.drainMatcher.WantsBody()), KeepAlive: h.KeepaliveTime > 0,
 	}
 	switch {
 	case h.GRPC:
@@ -122,6 +129,7 @@ func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check
 		Key:           w.settingsFingerprint(&o, p),
 		Criteria:      w.criteria(),
 		MatchName:     h.MatchName,
+		DrainName:     h.DrainName,
 		Description:   describeProbe(p.Header),
 		Interval:      h.Interval,
 		Jitter:        h.Jitter,
@@ -132,7 +140,7 @@ func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check
 		Persistent:    h.Persistent,
 		Port:          h.Port,
 		KeepaliveTime: h.KeepaliveTime,
-		Prober:        &health.HTTPProber{Client: p, NumVariableSlots: c.g.NumVariableSlots, Matcher: w.matcher},
+		Prober:        &health.HTTPProber{Client: p, NumVariableSlots: c.g.NumVariableSlots, Matcher: w.matcher, DrainMatcher: w.drainMatcher},
 	}, nil
 }
 
@@ -205,22 +213,26 @@ func (w *pendingHealthCheck) settingsFingerprint(o *proxy.ProbeOptions, p *proxy
 	bare := *h
 	bare.Pos = config.Pos{}
 	bare.Match = nil
+	bare.Drain = nil
 	fmt.Fprintf(&b, "%+v\n%s%s\n", bare, o.Request.Header.Buf, p.Key())
 	for _, f := range w.location.Conf.UpstreamSettings().SetHeaders {
 		fmt.Fprintf(&b, "field %q %q\n", f.Name, f.Value.Value)
 	}
-	return b.String() + w.criteria()
+	return b.String() + w.criteria() + "drain\n" + describeMatch(h.Drain)
 }
 
 // criteria returns a string that identifies what a health check requests and accepts.
 func (w *pendingHealthCheck) criteria() string {
-	var b strings.Builder
 	h := w.conf
-	fmt.Fprintf(&b, "%q %d %t %q %v\n", h.URI, h.Port, h.GRPC, h.GRPCService, h.GRPCStatus)
-	m := h.Match
+	return fmt.Sprintf("%q %d %t %q %v\n", h.URI, h.Port, h.GRPC, h.GRPCService, h.GRPCStatus) + describeMatch(h.Match)
+}
+
+// describeMatch returns a string that identifies the tests of a match block, which may be nil.
+func describeMatch(m *config.Match) string {
 	if m == nil {
-		return b.String()
+		return ""
 	}
+	var b strings.Builder
 	if m.Status != nil {
 		fmt.Fprintf(&b, "status %+v\n", *m.Status)
 	}

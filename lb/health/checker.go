@@ -26,6 +26,7 @@ type Check struct {
 	// Criteria identifies what the check asks a peer and accepts from it. Unlike Key, it ignores timing and connection settings.
 	Criteria  string
 	MatchName string // name of the match block, for the log
+	DrainName string // name of the match block for responses that drain the peer, or ""
 	// Description describes the probe for the log.
 	Description string
 
@@ -129,6 +130,7 @@ type checkedPeer struct {
 	damping              flapDamping
 	graceEnd             time.Time // until then, the peer stays in use although the cluster has marked it down
 
+	isDraining        bool // the checks of this or another node find that the peer asks for no new clients
 	health            upstream.HealthStatus
 	healthSince       time.Time
 	unhealthyReason   FailureReason
@@ -148,6 +150,7 @@ type probeTask struct {
 	abortProbe           context.CancelFunc // ends the running probe
 	isAbandoned          bool               // the running probe was aborted, so its result does not count
 	canceled             bool
+	drains               bool // the last response that passed has satisfied the check's drain block
 	startedAt            time.Time
 	passedProbeBeganAt   time.Time // the start of the last finished probe; zero unless that has passed
 	scheduleStaggered    bool      // the one-time shift that spreads out checks that started together has been applied
@@ -216,6 +219,7 @@ func (c *Checker) Close() {
 	c.closed = true
 	for _, g := range c.upstreams {
 		g.upstream.OnPeersChanged(nil)
+		g.upstream.SetPeerChecker(upstream.PeerChecker{}) // no request must wait for a check
 		for _, s := range g.peers {
 			c.cancelTasks(s.probeTasks)
 		}
@@ -299,7 +303,7 @@ func (g *checkedUpstream) hasNodeLocalChecks() bool {
 func (c *Checker) syncChecks(s *checkedPeer) {
 	before := s.probeTasks
 	s.probeTasks = nil
-	healthy := len(before) > 0 && s.localStatus != StatusUnknown && s.health == upstream.HealthUsable
+	healthy := len(before) > 0 && s.localStatus != StatusUnknown && s.health.IsHealthy()
 	var fresh []*probeTask
 	for _, check := range s.checkedUpstream.checks {
 		var t *probeTask
@@ -316,6 +320,7 @@ func (c *Checker) syncChecks(s *checkedPeer) {
 	}
 	for _, t := range fresh {
 		t.inheritStatus(before, healthy)
+		t.inheritDrain()
 	}
 	c.cancelTasks(before)
 	if !c.assignProbers(s) && s.isProbing() {

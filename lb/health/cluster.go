@@ -131,6 +131,7 @@ func (c *Checker) assignProbers(s *checkedPeer) bool {
 	for _, t := range s.probeTasks {
 		if !s.isTemporaryProber && t.statusTracker.status == StatusUnknown {
 			t.statusTracker.status = known
+			t.inheritDrain()
 		}
 		switch {
 		case t.isRunning || t.heapIndex >= 0: // the task's probe is already running or queued
@@ -150,6 +151,7 @@ func (c *Checker) stopProbing(s *checkedPeer) {
 	s.isTemporaryProber = false
 	for _, t := range s.probeTasks {
 		t.statusTracker = checkStatusTracker{}
+		t.drains = false
 		t.useFastestInterval = false
 		t.rerunWhenProbeEnds = false
 		t.otherNodeWantsReport = false

@@ -23,6 +23,7 @@
 //	reinstate.go  re-enabling peers disabled by max_fails
 //	demand.go     checks for sticky requests after an outage of all peers
 //	evidence.go   computing the health status
+//	drain.go      peers that announce their shutdown
 //	damping.go    flap damping
 //	probe.go      HTTP probes, sent with the same client as proxied requests
 //	match.go      matching probe responses

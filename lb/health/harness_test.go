@@ -62,6 +62,9 @@ func (n *clusterNode) Probe(ctx context.Context, p *ProbeEndpoint) ProbeResult {
 		case <-ctx.Done():
 		}
 	}
+	if reason == ReasonDraining {
+		return ProbeResult{Drains: true}
+	}
 	return ProbeResult{Reason: reason}
 }
 
@@ -200,7 +203,7 @@ func (c *testCluster) configureOn(nodes []*clusterNode, n int, check *Check) {
 	}
 }
 
-// setFailure makes a server's probes fail for the given reason, or pass with ReasonNone.
+// setFailure makes a server's probes fail for the given reason, or pass with ReasonNone or ReasonDraining.
 func (c *testCluster) setFailure(server string, reason FailureReason) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

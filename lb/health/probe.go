@@ -29,6 +29,7 @@ type HTTPProber struct {
 	Client           ProbeClient
 	NumVariableSlots int // number of variable cache slots that Matcher needs
 	Matcher          ResponseMatcher
+	DrainMatcher     ResponseMatcher // takes precedence over Matcher; may be nil
 }
 
 // ResponseMatcher decides whether a response is healthy. It must be safe for concurrent use.
@@ -63,6 +64,11 @@ func (q *HTTPProber) Probe(ctx context.Context, p *ProbeEndpoint) ProbeResult {
 	a := &x.r.Attempts[0]
 	a.ResponseTime = time.Since(x.r.Start)
 	a.BodyBytesReceived = int64(len(x.body))
+	if q.DrainMatcher != nil {
+		if mismatch, _ := q.DrainMatcher.Match(&x.r, x.body); mismatch == ReasonNone {
+			return ProbeResult{Drains: true}
+		}
+	}
 	reason, detail := q.Matcher.Match(&x.r, x.body)
 	return ProbeResult{Reason: reason, Detail: detail}
 }

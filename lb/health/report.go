@@ -26,12 +26,14 @@ const (
 	ReasonRequireFailed  // a variable in the match block's `require` is empty or "0"
 	ReasonNotServing     // the gRPC service is not SERVING
 	ReasonRequestsFailed // proxied client requests to the peer failed, rather than a probe
+	// ReasonDraining is no failure. It accompanies StatusUp, whose reason older nodes ignore.
+	ReasonDraining
 )
 
 // String returns a one-word name for r.
 func (r FailureReason) String() string {
 	names := [...]string{"none", "refused", "unreachable", "timeout", "tls", "closed", "malformed", "status", "header", "body",
-		"require", "service", "passive"}
+		"require", "service", "passive", "draining"}
 	if int(r) < len(names) {
 		return names[r]
 	}
@@ -43,6 +45,7 @@ type ProbeResult struct {
 	Reason  FailureReason // ReasonNone if it passed
 	Detail  string        // optional extra text for the log
 	Latency time.Duration
+	Drains  bool // the probe has passed, and the response asks for no new clients
 }
 
 // Passed reports whether the probe succeeded.
@@ -87,7 +90,7 @@ type PeerReport struct {
 	Boot    uint64 // identifies the sender's process
 	Seq     uint64 // increases with each report from that process
 	Status  CheckStatus
-	Reason  FailureReason // set for StatusSuspect and StatusDown
+	Reason  FailureReason // set for StatusSuspect and StatusDown; ReasonDraining for StatusUp
 	Since   time.Time     // when the sender observed this status, or last confirmed it because another node asked
 	Latency time.Duration // latency of the probe that triggered the report
 }

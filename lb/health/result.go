@@ -68,8 +68,10 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 	}
 	c.recordResult(t, f, now)
 	t.passedProbeBeganAt = time.Time{}
-	if f.Passed() {
+	if f.Passed() && !f.Drains {
 		t.passedProbeBeganAt = t.startedAt
+	}
+	if f.Passed() {
 		s.checkedUpstream.upstream.MarkReached()
 	}
 	t.passedSinceMaxFails = f.Passed() && !t.rerunWhenProbeEnds
@@ -81,7 +83,7 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 		c.stopProbing(s)
 	} else {
 		c.scheduleProbe(t, c.nextProbeTime(t, now, rand.N(t.check.Jitter+1)))
-		if (s.localStatus != s.lastSentReport.Status && s.localStatus != StatusUnknown) || (t.otherNodeWantsReport && f.Passed()) {
+		if s.isReportOutdated() || (t.otherNodeWantsReport && f.Passed()) {
 			c.publishReport(s, s.localStatus, f)
 		}
 	}
@@ -92,6 +94,14 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 		change.apply()
 		c.logHealthChangeAfterProbe(t, f)
 	}
+}
+
+// isReportOutdated reports whether this node's checks have a result that differs from its last report.
+func (s *checkedPeer) isReportOutdated() bool {
+	if s.localStatus == StatusUp && s.drainsLocally() != s.lastSentReport.drains() {
+		return true
+	}
+	return s.localStatus != s.lastSentReport.Status && s.localStatus != StatusUnknown
 }
 
 // agreesWithCluster reports whether this node's checks agree with the cluster's status for the peer.
@@ -110,6 +120,7 @@ func (c *Checker) recordResult(t *probeTask, f ProbeResult, now time.Time) {
 	t.counts.add(f, before, t.statusTracker.status)
 	if f.Passed() {
 		s.lastPassedAt = now
+		t.drains = f.Drains
 	} else {
 		s.lastFailedAt = now
 		s.checkedUpstream.upstream.RecordFailedCheck(s.peer, now.Sub(t.startedAt))
@@ -140,6 +151,9 @@ func (s *checkedPeer) setLocalStatus(status CheckStatus) {
 func (c *Checker) publishReport(s *checkedPeer, status CheckStatus, f ProbeResult) {
 	if s.checkedUpstream.hasNodeLocalChecks() && !c.nodes.isStandalone() {
 		return
+	}
+	if status == StatusUp && s.drainsLocally() {
+		f.Reason = ReasonDraining
 	}
 	c.lastReportSeq++
 	s.lastSentReport = PeerReport{Peer: s.id, Boot: c.bootID, Seq: c.lastReportSeq, Status: status, Reason: f.Reason, Since: time.Now(), Latency: f.Latency}
@@ -181,11 +195,15 @@ func (c *Checker) updateHealth(s *checkedPeer) bool {
 		cluster = StatusUp
 	}
 	health := e.LocalHealth(cluster)
+	s.isDraining = c.isDraining(s, now)
+	if s.isDraining && health == upstream.HealthUsable {
+		health = upstream.HealthDraining
+	}
 	s.unhealthyReason = c.unhealthyReasonOf(s, now, health)
 	if health == s.health {
 		return false
 	}
-	if s.health == upstream.HealthUnhealthy && health == upstream.HealthUsable {
+	if s.health == upstream.HealthUnhealthy && health.IsHealthy() {
 		c.reenablePeer(s)
 	}
 	s.health = health
@@ -202,7 +220,10 @@ func (c *Checker) logHealthChangeAfterProbe(t *probeTask, f ProbeResult) {
 	level := errorlog.Notice
 	state := "healthy"
 	suffix := ""
-	if s.health == upstream.HealthUnhealthy {
+	switch s.health {
+	case upstream.HealthDraining:
+		state = "draining"
+	case upstream.HealthUnhealthy:
 		level = errorlog.Error
 		state = "unhealthy (" + f.describe() + ")"
 		suffix = t.logSuffix()
@@ -226,6 +247,8 @@ func (c *Checker) logHealthChangeFromReports(s *checkedPeer) {
 	case upstream.HealthUnhealthy:
 		level = errorlog.Error
 		state = "unhealthy (" + s.unhealthyReason.String() + ")"
+	case upstream.HealthDraining:
+		state = "draining"
 	case upstream.HealthChecking:
 		state = "unknown"
 	}

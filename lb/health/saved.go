@@ -80,6 +80,7 @@ func (c *Checker) Load(list []SavedPeerHealth) {
 
 // restore applies saved state where this process has no results of its own yet.
 func (s *checkedPeer) restore(saved *SavedPeerHealth) {
+	s.isDraining = s.isDraining || saved.Verdict == upstream.HealthDraining
 	for i, t := range s.probeTasks {
 		if i == len(saved.Checks) {
 			break
@@ -87,6 +88,7 @@ func (s *checkedPeer) restore(saved *SavedPeerHealth) {
 		before := &saved.Checks[i]
 		if t.counts.Checks == 0 && s.isProbing() {
 			t.statusTracker = checkStatusTracker{before.Status, before.Passed, before.Row}
+			t.inheritDrain()
 		}
 		t.counts.addSaved(before.Counts)
 	}

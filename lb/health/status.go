@@ -39,7 +39,8 @@ type PeerStatus struct {
 	// HoldDown is the remaining time for which flap damping keeps the peer out of service.
 	HoldDown time.Duration
 	Counts   CheckCounts // summed over all of the peer's checks
-	// PassedProbesBeganAt is the earliest start among the last probes of the peer's checks. It is zero unless they have all passed.
+	// PassedProbesBeganAt is the earliest start among the last probes of the peer's checks. It is zero unless they have all passed,
+	// and none drains the peer.
 	PassedProbesBeganAt time.Time
 }
 

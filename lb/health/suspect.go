@@ -56,6 +56,8 @@ func (c *Checker) handleReport(s *checkedPeer, r *PeerReport, now time.Time) {
 	case r.Status == StatusUp && s.localStatus == StatusDown:
 		s.restartStalledProbes(r.Latency)
 		c.probeNow(s, now, false)
+	case r.Status == StatusUp && r.drains() != s.drainsLocally() && s.checkedUpstream.hasDrainChecks():
+		c.probeNow(s, now, false)
 	}
 }
 

@@ -28,7 +28,26 @@ func (p *Pool) applyAdminAndHealth(stateOf peerStateFunc) {
 			}
 		}
 	}
+	p.admitIfAllDrainByCheck()
 	p.applyEjections()
+}
+
+// admitIfAllDrainByCheck gives new clients to the peers that only a health check drains, if no other peer takes any. They still work, so
+// that is better than an error.
+func (p *Pool) admitIfAllDrainByCheck() {
+	for _, g := range p.groups() {
+		for i := range g.peers {
+			if g.peers[i].admissionPolicy == admitAll {
+				return
+			}
+		}
+	}
+	for _, peer := range p.Peers() {
+		if peer.IsDrainedByCheck() && peer.IsAdminUp() {
+			peer.admissionPolicy = admitAll
+			peer.pickState.connLimit = peer.maxConns
+		}
+	}
 }
 
 // markPeersWithoutTraffic updates Peer.WantsIdleConns after p has become the active pool.

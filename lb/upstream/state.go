@@ -52,7 +52,12 @@ const (
 	HealthUsable HealthStatus = iota
 	HealthChecking
 	HealthUnhealthy
+	// HealthDraining means that the peer passes its checks, but asks for no new clients. Older processes take it for HealthUsable.
+	HealthDraining
 )
+
+// IsHealthy reports whether the peer passes its checks, or is assumed to.
+func (s HealthStatus) IsHealthy() bool { return s == HealthUsable || s == HealthDraining }
 
 // StateInputs holds the independent inputs that determine a peer's State.
 type StateInputs struct {
@@ -78,7 +83,7 @@ func ComputeState(f StateInputs) State {
 		return StateEjected
 	case f.DisabledByMaxFails:
 		return StateUnavail
-	case drain || f.Terminating:
+	case drain || f.Terminating || f.Health == HealthDraining:
 		return StateDraining
 	}
 	return StateUp
@@ -92,6 +97,9 @@ func (p *Peer) IsAdminUp() bool {
 	f.DisabledByMaxFails = false
 	return ComputeState(f) == StateUp
 }
+
+// IsDrainedByCheck reports whether the peer's response to a health check asks for no new clients.
+func (p *Peer) IsDrainedByCheck() bool { return p.stateInputs.Health == HealthDraining }
 
 // admissionPolicy says which requests a peer accepts.
 type admissionPolicy uint8

@@ -28,7 +28,9 @@ type PeerStatus struct {
 	Backup        bool
 	Locality      string
 	// Terminating is set if the discovery provider reports that the server is shutting down.
-	Terminating    bool
+	Terminating bool
+	// DrainedByCheck is set if its response to a health check asks for no new clients.
+	DrainedByCheck bool
 	DrainDeadline  time.Time // when Config.DrainRemoved drops the peer; zero while it is listed
 	Weight         int
 	MaxConns       int // 0 if unlimited
@@ -165,6 +167,7 @@ func (p *Peer) status(now int64, single bool) PeerStatus {
 		Ejection:       p.ejection,
 		Locality:       p.Locality,
 		Terminating:    p.stateInputs.Terminating,
+		DrainedByCheck: p.IsDrainedByCheck(),
 		Weight:         int(p.weight),
 		ActiveRequests: int(h.activeConns),
 		Requests:       c.Requests,
