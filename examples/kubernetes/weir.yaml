@@ -37,6 +37,7 @@ data:
             zone app 64k;
             server app discovery=kubernetes;    # add port=NAME if the Service has several ports
             sticky cookie srv_id expires=1h path=/ httponly;
+            sticky_hold 5s;
         }
 
         server {

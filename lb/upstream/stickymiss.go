@@ -63,7 +63,8 @@ func (p *Pool) countStickyMiss(a *PickArgs, cause stickymiss.Cause) {
 
 // countUnavailableStickyPeer counts a request that gets another peer than the one it is bound to, or none. The lock must be held.
 func (p *Pool) countUnavailableStickyPeer(a *PickArgs) {
-	if a.hasStickyServer() {
+	hasLostNothing := a.hold.On && a.hasLeftStickyServer // its server has answered, and keeps the client
+	if a.hasStickyServer() && !hasLostNothing {
 		p.countStickyMiss(a, p.whyStickyPeerIsUnavailable(a))
 	}
 }

@@ -126,6 +126,7 @@ func testedElsewhere() map[string]string {
 		"unavailable_status":             "lb/tests/upstreams TestUnavailableStatus",
 		"sticky_key":                     "lb/tests/upstreams TestEncryptedCookies",
 		"sticky_accept":                  "lb/tests/upstreams TestEncryptedCookies",
+		"sticky_hold":                    "lb/tests/upstreams TestHoldWaitsForFullServer",
 		"sticky_backup":                  "lb/tests/upstreams TestStickyBackupOffReturnsClientsToPrimary",
 		"drain_removed":                  "cluster-test/e2e/clustering TestRemovedServerKeepsSessionsInCluster",
 		"acme_issuer":                    "cluster-test/e2e/management TestACMEIssuerSettings",

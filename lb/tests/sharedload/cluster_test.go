@@ -31,6 +31,8 @@ type setup struct {
 	backups        int // of the servers; they have no max_conns
 	queue          bool
 	withoutSync    bool
+	drainsFirst    bool // the first server is draining
+	hold           config.StickyHold
 }
 
 type cluster struct {
@@ -105,6 +107,7 @@ func (n *node) reload(s setup) {
 		addr := netip.AddrPortFrom(netip.IPv6Loopback(), uint16(1+i))
 		server := upstream.Server{Name: addr.String(), Addrs: []upstream.Addr{{AddrPort: addr}}, ServerParams: config.DefaultServerParams()}
 		server.Route = fmt.Sprint(i)
+		server.Drain = s.drainsFirst && i == 0
 		server.Backup = i >= s.servers-s.backups
 		if !server.Backup {
 			server.MaxConns = s.maxConns

@@ -57,6 +57,8 @@ type request struct {
 func (n *node) open(route string) *request {
 	r := &request{node: n}
 	r.args.PlainStickyID = []byte(route)
+	r.args.Now = n.cluster.now()
+	r.args.SetHold(n.cluster.hold, true)
 	if !r.pick(nil) {
 		return nil
 	}
