@@ -258,6 +258,20 @@ func TestStickyRequestUsesOtherAddressOfItsBackend(t *testing.T) {
 	}
 }
 
+func TestRollDoesNotMoveClientWhoseBackendHasAnotherAddress(t *testing.T) {
+	t.Parallel()
+	dual := namedServer("a", 0)
+	dual.Addrs = append(dual.Addrs, Addr{AddrPort: netip.MustParseAddrPort("[2001:db8::1]:80")})
+	runHold(t, config.StickyHold{}, QueueConfig{}, []Server{dual, namedServer("b", 0)}, func(f *holdFixture) {
+		f.upstream.SetRoll(&Roll{Servers: []RollServer{{Addrs: []string{f.peer(2).AddrText}, Stage: RollDone}}})
+		setAdminStates(t, &f.table, 1, map[ServerID]AdminState{f.peer(0).AdminStateKey: AdminDown})
+		f.startSticky("1", "a")
+		setAdminStates(t, &f.table, 2, map[ServerID]AdminState{f.peer(0).ServerLineID: AdminDown})
+		f.startSticky("2", "a")
+		f.expect("1 a", "2 b")
+	})
+}
+
 func TestServersThatAllDrainByCheckTakeNewClients(t *testing.T) {
 	t.Parallel()
 	operatorDrained := namedServer("c", 0)

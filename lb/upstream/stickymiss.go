@@ -82,6 +82,9 @@ func (p *Pool) whyStickyPeerIsUnavailable(a *PickArgs) stickymiss.Cause {
 		}
 		return stickymiss.Invalid
 	}
+	if other := g.otherAddrIndex(i); other >= 0 && ComputeState(g.peers[i].stateInputs) == StateDown {
+		i = other // the backend is down only if both of its addresses are
+	}
 	switch peer := &g.peers[i]; {
 	case ComputeState(peer.stateInputs) == StateDown:
 		return stickymiss.Down
