@@ -19,6 +19,7 @@ const (
 	DiscoveryEvent     = "discovery"
 	KeyvalEvent        = "keyval"
 	CanaryReleaseEvent = "release"
+	RollEvent          = "roll"
 	ProblemEvent       = "problem" // a health problem that no other event kind covers began or ended
 )
 
@@ -26,6 +27,7 @@ const (
 func EventKinds() []string {
 	return []string{
 		ServerEvent, NodeEvent, LeaderEvent, VirtualIPEvent, ReloadEvent, ServerChangeEvent, KeyvalEvent, CanaryReleaseEvent, ProblemEvent, DiscoveryEvent,
+		RollEvent,
 	}
 }
 

@@ -151,7 +151,7 @@ func oldError(e *admin.Error) *admin.Error {
 	old := *e
 	old.Status = e.HTTPStatus()
 	old.Code = cmp.Or(oldCodes[e.Code], e.Code)
-	old.Text = strings.Replace(e.Text, "release, problem, discovery", "release, problem", 1) // the kinds of events
+	old.Text = strings.Replace(e.Text, "release, problem, discovery, roll", "release, problem", 1) // the kinds of events
 	if e.Code == admin.BadRequest {
 		old.Text = strings.NewReplacer(
 			`field "admin_state" cannot`, `field "order" cannot`,
