@@ -23,11 +23,11 @@ func (e *upstreamEditor) setAdminState(name string, kind state.AdminState, reaso
 		return nil, err
 	}
 	if peers := e.peersAtAddress(name); len(peers) > 0 {
-		return e.setAdminStateOfAddress(peers, kind, reason), nil
+		return e.alsoRestoreOtherAddress(e.setAdminStateOfAddress(peers, kind, reason), name, kind), nil
 	}
 	// The admin state of an address can be cleared even if DNS no longer returns that address.
 	if id, ok := e.findAddressWithAdminState(name); ok && (kind == state.AdminStateNone || kind == state.AdminStateUp) {
-		return &state.SetAdminState{Target: e.targetForServer(id)}, nil
+		return e.alsoRestoreOtherAddress(&state.SetAdminState{Target: e.targetForServer(id)}, name, kind), nil
 	}
 	return nil, err
 }

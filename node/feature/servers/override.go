@@ -333,6 +333,9 @@ func (e *upstreamEditor) serverIDsMatchingName(name string) map[string]bool {
 	for _, p := range peers {
 		ids[FormatServerID(p.AdminStateKey)] = true
 	}
+	for _, id := range e.drainedWith(name) {
+		ids[FormatServerID(id)] = true
+	}
 	return ids
 }
 
