@@ -116,7 +116,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[rollout.Version]():        {"secret": jsonrename.Omit},
 	reflect.TypeFor[rollout.Status]():         {"stale": jsonrename.Omit},
 	reflect.TypeFor[release.LogEntry]():       {"route": jsonrename.Omit},
-	reflect.TypeFor[release.Spec]():           {"until_idle_ms": jsonrename.Omit, "timeout_ms": jsonrename.Omit},
+	reflect.TypeFor[release.Spec]():           {"until_idle_ms": jsonrename.Omit, "timeout_ms": jsonrename.Omit, "ignore_nodes": jsonrename.Omit},
 	reflect.TypeFor[release.Status]():         {"problem": jsonrename.Omit, "out_of_sync": jsonrename.Omit},
 	reflect.TypeFor[release.Release]():        {"canary_servers": jsonrename.Omit, "drain_started": jsonrename.Omit},
 	reflect.TypeFor[servers.Override]():       {"admin_state": "order"},
