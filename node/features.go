@@ -24,6 +24,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/purge"
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/feature/rolls"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/feature/sharedload"
 	"github.com/weir-lb/weir/node/feature/tokens"
@@ -124,6 +125,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		a.ACME,
 		a.Logins,
 		a.Releases,
+		rolls.New(env, a.Servers.RollAges),
 		outlier.NewFeature(env),
 		sharedload.New(env),
 		portcheck.New(env),

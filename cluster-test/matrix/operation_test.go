@@ -55,7 +55,7 @@ func (r row) name() string {
 
 func operations() []*operation {
 	return slices.Concat(configOperations(), serverOperations(), stateOperations(), releaseOperations(), certificateOperations(),
-		secretOperations(), tokenOperations(), oidcOperations(), membershipOperations(), processOperations())
+		secretOperations(), tokenOperations(), oidcOperations(), membershipOperations(), processOperations(), rollOperations())
 }
 
 // rows returns every operation alone, and the pairs. A pair is prepared in order, so an operation comes last if it depends on

@@ -191,7 +191,8 @@ func (r *rollState) emptiestFor(source int) []rollDestination {
 		if position == source {
 			before = slices.Clone(levels)
 		}
-		switch clients := max(r.weightOf(position), 1) + extra[position]; {
+		clients := max(r.weightOf(position), 1) + extra[position]
+		switch {
 		case r.Servers[position].Stage == RollPending && position != source:
 		case len(levels) == 0:
 			extra[r.lastFor(position)] += clients

@@ -63,7 +63,8 @@ func (f *rollFixture) pick(p *Pool, a *PickArgs) int {
 // poll sends each client's request through both nodes.
 func (f *rollFixture) poll() {
 	for client, before := range f.servers {
-		first, second := f.pick(f.nodes[0].Pool(), f.argsOf(client)), f.pick(f.nodes[1].Pool(), f.argsOf(client))
+		first := f.pick(f.nodes[0].Pool(), f.argsOf(client))
+		second := f.pick(f.nodes[1].Pool(), f.argsOf(client))
 		if first != second {
 			f.t.Fatalf("one node sends client %d to server %d, and the other to %d", client, first, second)
 		}

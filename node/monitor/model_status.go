@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -167,4 +168,6 @@ type StatusReport struct {
 	Problems  []admin.Problem    `json:"problems"`
 	Notices   []admin.Problem    `json:"notices"`
 	Overrides []servers.Override `json:"overrides,omitempty"`
+	// Rolls holds the last roll of each upstream.
+	Rolls []rollreport.Progress `json:"rolls,omitempty"`
 }

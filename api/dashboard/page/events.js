@@ -17,7 +17,8 @@ const maxEvents = 1000;
 
 const kinds = [
   ['', 'All kinds'], ['problem', 'Problems'], ['server', 'Server states'], ['change', 'Server changes'], ['node', 'Nodes'], ['leader', 'Leader'],
-  ['discovery', 'Discovery'], ['virtual_ip', 'Virtual IPs'], ['reload', 'Reloads'], ['release', 'Releases'], ['keyval', 'Key-value writes'],
+  ['discovery', 'Discovery'], ['virtual_ip', 'Virtual IPs'], ['reload', 'Reloads'], ['release', 'Releases'], ['roll', 'Rolls'],
+  ['keyval', 'Key-value writes'],
 ];
 
 /** @returns {View} */

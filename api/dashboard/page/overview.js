@@ -7,6 +7,7 @@ import { h } from './dom.js';
 import { eventList } from './events.js';
 import { count, duration, plural, sum, timestamp } from './format.js';
 import { href, range } from './navigation.js';
+import { recentRolls } from './rolls.js';
 import { busiestRoutes } from './routes.js';
 import { gapNote, trafficCharts, trafficTiles } from './traffic.js';
 import { serverCount } from './upstreams.js';
@@ -25,6 +26,7 @@ export function overview() {
   return {
     title: 'Overview', ranged: true, content: [
       summary(),
+      recentRolls(),
       tiles([
         ['Nodes alive', link(href('cluster'), `${members.filter(isAlive).length} of ${members.filter((m) => !m.replaced).length}`)],
         upstreams.length > 0 && ['Servers up', link(href('upstreams'), `${count(sum(upstreams, (u) => u.states.up ?? 0))} of ${count(sum(upstreams, serverCount))}`)],

@@ -10,6 +10,7 @@ import { h } from './dom.js';
 import { editServer, writable } from './edit.js';
 import { count, latency, rate, sum } from './format.js';
 import { href, param } from './navigation.js';
+import { lastRoll, recentRolls } from './rolls.js';
 import { lastUsed, serverDetails, serverRates, serverState } from './server.js';
 import { errorsByServer } from './servererrors.js';
 import { busiestFirst, incompleteNote, loadTraffic, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
@@ -24,7 +25,7 @@ export function upstreams() {
   if (param('server')) return serverDetails(param('protocol'), param('name'), param('server'));
   if (param('name')) return upstreamDetails(param('protocol') === 'stream' ? 'stream' : 'http', param('name'));
   const page = servers({ limit: pageSize }, { search: param('search').trim(), offset: offset() });
-  return { title: 'Upstreams', ranged: true, content: [upstreamPanel(page.data), !param('search') && errorsByServer({}), serverPanel(page)] };
+  return { title: 'Upstreams', ranged: true, content: [recentRolls(), upstreamPanel(page.data), !param('search') && errorsByServer({}), serverPanel(page)] };
 }
 
 /** @param {Upstream} u */
@@ -125,6 +126,7 @@ function upstreamDetails(protocol, name) {
   return {
     title: [name, protocolTag({ protocol })], parent: link(href('upstreams'), 'Upstreams'), ranged: true, content: upstream ? [
       tiles([['Servers', serversUp(upstream)], ...trafficTiles(recent, protocol)]),
+      lastRoll(protocol, name),
       trafficDetails(recent, protocol),
       errorsByServer({ protocol, upstream: name }),
       serverPanel(page, upstream),

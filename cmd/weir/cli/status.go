@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/rolls"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -72,6 +73,10 @@ func showStatus(ctx context.Context, e *commandInvocation) error {
 	}
 	r.Overrides, err = fetchOverrides(ctx, e.client, "")
 	if err != nil {
+		return err
+	}
+	r.Rolls, err = rolls.ListEndpoint.Call(ctx, e.client, nil)
+	if err != nil && !control.IsUnsupported(err) {
 		return err
 	}
 	err = e.printResult(r.StatusReport, func(w io.Writer) {
