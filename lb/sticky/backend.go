@@ -34,10 +34,10 @@ type Backends interface {
 	Of(ServerID) (b Backend, ok bool)
 	// Find returns the server at the address of b, or else the one with its name, or 0. isOfOtherUpstream says that the client got b there.
 	Find(b Backend, isOfOtherUpstream bool) ServerID
-	// Former returns the backend of a server that any upstream has recently had, or the zero value.
-	Former(ServerID) Backend
-	// FormerByPlainID is like Former, for a plaintext sticky ID.
-	FormerByPlainID([]byte) Backend
+	// FindFormer returns the server that has the backend of one that any upstream has recently had, or 0.
+	FindFormer(ServerID) ServerID
+	// FindFormerByPlainID is like FindFormer, for a plaintext sticky ID.
+	FindFormerByPlainID([]byte) ServerID
 	// FindByIngressNginxKey returns the server that has a key in the cookies of ingress-nginx, or 0.
 	FindByIngressNginxKey([]byte) ServerID
 }
@@ -47,6 +47,6 @@ type noBackends struct{}
 
 func (noBackends) Of(ServerID) (Backend, bool)           { return Backend{}, false }
 func (noBackends) Find(Backend, bool) ServerID           { return 0 }
-func (noBackends) Former(ServerID) Backend               { return Backend{} }
-func (noBackends) FormerByPlainID([]byte) Backend        { return Backend{} }
+func (noBackends) FindFormer(ServerID) ServerID          { return 0 }
+func (noBackends) FindFormerByPlainID([]byte) ServerID   { return 0 }
 func (noBackends) FindByIngressNginxKey([]byte) ServerID { return 0 }

@@ -58,10 +58,10 @@ func (s *Policy) currentID(id ServerID, b Backend) ServerID {
 	if _, exists := s.Backends.Of(id); exists || id == 0 {
 		return id
 	}
-	if b == (Backend{}) {
-		b = s.Backends.Former(id)
+	if current := s.Backends.Find(b, false); current != 0 {
+		return current
 	}
-	return cmp.Or(s.Backends.Find(b, false), id)
+	return cmp.Or(s.Backends.FindFormer(id), id)
 }
 
 // identifyPlaintext returns the server of an unencrypted value, by its ID or by plainID. Both are zero if it names none.
@@ -73,7 +73,7 @@ func (s *Policy) identifyPlaintext(peers Peers, value []byte, acceptsPlainIDs bo
 		return 0, nil
 	}
 	if acceptsPlainIDs {
-		server = s.Backends.Find(s.Backends.FormerByPlainID(value), false)
+		server = s.Backends.FindFormerByPlainID(value)
 	}
 	if server == 0 && s.IngressNginxBackend != "" {
 		key, _, _ := bytes.Cut(value, []byte("|"))

@@ -39,10 +39,20 @@ func (s *Server) clientsFollowName() bool {
 	return s.isDualStack() || !s.needsDNS() || (s.DNSQuery.Service != "" && !s.idHasAddress)
 }
 
-// backend returns the peer's backend as cookies and sessions refer to it.
-func (p *Peer) backend() sticky.Backend {
-	if !p.clientsFollowName {
-		return sticky.NewBackend(p.AddrText, "", p.Backup)
+// backendAddrs returns the only address of the peer's backend, or its IPv4 and its IPv6 address.
+func (p *Peer) backendAddrs() (first, second string) {
+	if p.OtherAddrText == "" || p.Addr.AddrPort.Addr().Unmap().Is4() {
+		return p.AddrText, p.OtherAddrText
 	}
-	return sticky.NewBackend(p.AddrText, p.backendName, p.Backup)
+	return p.OtherAddrText, p.AddrText
+}
+
+// backend returns the peer's backend as cookies and sessions refer to it. A dual-stack one has its IPv4 address, which is the one that a
+// registry or a server line is more likely to have.
+func (p *Peer) backend() sticky.Backend {
+	addr, _ := p.backendAddrs()
+	if !p.clientsFollowName {
+		return sticky.NewBackend(addr, "", p.Backup)
+	}
+	return sticky.NewBackend(addr, p.backendName, p.Backup)
 }

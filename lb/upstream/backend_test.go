@@ -127,13 +127,25 @@ func TestClientStaysWithBackendWhenDescriptionChanges(t *testing.T) {
 
 func TestClientStaysWithBackendThatLosesAnAddress(t *testing.T) {
 	t.Parallel()
+	const srv = "app resolve service=http"
 	for _, mode := range []string{"encrypted", "unencrypted", "learn"} {
-		s := newStickySite(t, mode)
-		s.load(description{lines: "app resolve service=http", answer: "0 1 80 a 10.0.0.1 fd00::1; 0 1 80 b 10.0.0.2 fd00::2"})
-		id := s.clientOf("[fd00::2]:80")
-		s.load(description{lines: "app resolve service=http", answer: "0 1 80 a 10.0.0.1; 0 1 80 b 10.0.0.2"})
-		if got := s.addressesOf(id); got != "10.0.0.2:80" {
-			t.Errorf("%s: the client reaches %s", mode, got)
+		for _, c := range []struct {
+			first string
+			after description
+			want  string
+		}{
+			{"[fd00::2]:80", description{lines: srv, answer: "0 1 80 a 10.0.0.1; 0 1 80 b 10.0.0.2"}, "10.0.0.2:80"},
+			{"10.0.0.2:80", description{lines: srv, answer: "0 1 80 a fd00::1; 0 1 80 b fd00::2"}, "[fd00::2]:80"},
+			{"[fd00::2]:80", description{name: "web", lines: "10.0.0.1:80, 10.0.0.2:80"}, "10.0.0.2:80"},
+			{"10.0.0.2:80", description{lines: "app resolve", answer: "fd00::1 fd00::2"}, "[fd00::2]:80"},
+		} {
+			s := newStickySite(t, mode)
+			s.load(description{lines: srv, answer: "0 1 80 a 10.0.0.1 fd00::1; 0 1 80 b 10.0.0.2 fd00::2"})
+			id := s.clientOf(c.first)
+			s.load(c.after)
+			if got := s.addressesOf(id); got != c.want {
+				t.Errorf("%s: a client of %s reaches %s, want %s", mode, c.first, got, c.want)
+			}
 		}
 	}
 }

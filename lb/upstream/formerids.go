@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ type formerPeer struct {
 	id      ServerID
 	plainID string
 	backend sticky.Backend
+	byIPv6  sticky.Backend // the same by its IPv6 address; zero unless it is dual-stack
 	leftAt  int64
 }
 
@@ -45,6 +47,9 @@ func (f *formerIDs) add(peers []*Peer, now int64) {
 	}
 	for _, peer := range peers {
 		former := &formerPeer{id: peer.ID, plainID: peer.StickyID, backend: peer.backend(), leftAt: now}
+		if _, ipv6 := peer.backendAddrs(); ipv6 != "" {
+			former.byIPv6 = sticky.NewBackend(ipv6, "", peer.Backup)
+		}
 		f.byPlainID[former.plainID] = former
 		f.byID[former.id] = former
 		f.order = append(f.order, former)
@@ -66,26 +71,27 @@ func (f *formerIDs) dropOldest() {
 	}
 }
 
-// Former implements sticky.Backends.
-func (s stickyBackends) Former(id ServerID) sticky.Backend {
+// FindFormer implements sticky.Backends.
+func (s stickyBackends) FindFormer(id ServerID) ServerID {
 	return s.findFormer(func(f *formerIDs) *formerPeer { return f.byID[id] })
 }
 
-// FormerByPlainID implements sticky.Backends.
-func (s stickyBackends) FormerByPlainID(id []byte) sticky.Backend {
+// FindFormerByPlainID implements sticky.Backends.
+func (s stickyBackends) FindFormerByPlainID(id []byte) ServerID {
 	return s.findFormer(func(f *formerIDs) *formerPeer { return f.byPlainID[string(id)] })
 }
 
-func (s stickyBackends) findFormer(find func(*formerIDs) *formerPeer) sticky.Backend {
+func (s stickyBackends) findFormer(find func(*formerIDs) *formerPeer) ServerID {
 	owner := s.pool.shared.owner
 	if owner == nil {
-		return sticky.Backend{}
+		return 0
 	}
 	f := &owner.table.formerIDs
 	f.mu.RLock()
-	defer f.mu.RUnlock()
-	if former := find(f); former != nil {
-		return former.backend
+	former := find(f)
+	f.mu.RUnlock()
+	if former == nil {
+		return 0
 	}
-	return sticky.Backend{}
+	return cmp.Or(s.Find(former.backend, false), s.Find(former.byIPv6, false))
 }

@@ -24,9 +24,10 @@ func (g *peerGroup) indexByBackend() *backendIndex {
 	for i := range g.peers {
 		peer := &g.peers[i]
 		x.backends[i] = peer.backend()
-		addIfAbsent(x.byAddress, x.backends[i].Address, i)
-		if peer.backendName != "" && !peer.IsUnlisted() {
-			addIfAbsent(x.byName, sticky.NewBackend(peer.AddrText, peer.backendName, false).Name, i)
+		own := sticky.NewBackend(peer.AddrText, peer.backendName, false)
+		addIfAbsent(x.byAddress, own.Address, i)
+		if own.Name != 0 && !peer.IsUnlisted() {
+			addIfAbsent(x.byName, own.Name, i)
 		}
 	}
 	g.idIndex.byBackend.Store(x)
