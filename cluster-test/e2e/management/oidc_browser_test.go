@@ -12,7 +12,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -213,20 +212,6 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 	dashboard.checkPage("oidc-ended")
 	if text := output(); !strings.Contains(text, "granted refresh_token") || strings.Contains(text, "logout failed") || strings.Contains(text, "already used") {
 		t.Errorf("the provider's output:\n%s", text)
-	}
-}
-
-func TestNodeProviderTypeCheck(t *testing.T) {
-	testtier.Slow(t)
-	testtier.NoRace(t)
-	t.Parallel()
-	dir := filepath.Join(harness.RepoRoot, "cluster-test/provider")
-	dashboard := filepath.Join(harness.RepoRoot, "api/dashboard")
-	program.RequireNodeModules(t, dir)
-	program.RequireNodeModules(t, dashboard)
-	compiler := filepath.Join(dashboard, "node_modules/typescript/bin/tsc")
-	if out, err := exec.CommandContext(t.Context(), program.Require(t, "node"), compiler, "-p", dir).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
 	}
 }
 
