@@ -2,20 +2,17 @@ package search
 
 import (
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/weir-lb/weir/internal/testing/nodetest"
 )
 
 const (
 	// idleTime is the --until-idle of all deployments.
 	idleTime = 8 * time.Second
-	// idleTimeout allows for the last user and the download.
+	// idleTimeout allows for the last user and activeTime.
 	idleTimeout     = time.Minute
-	downloadTime    = 35 * time.Second
 	serverStartTime = 2 * time.Second
 
 	restartProgram = "/usr/local/bin/restart-app"
@@ -24,8 +21,9 @@ const (
 // deployment is the state of the commands that take servers out of service.
 type deployment struct {
 	isRunning          bool
-	mayHaveLeftServers bool // draining or down
-	hasLostServers     bool // all but the first have failed while that may have been out of service
+	mayHaveLeftServers bool      // draining or down
+	hasLostServers     bool      // all but the first have failed while that may have been out of service
+	mayOverlookUsers   exception // why the running command may not know of all requests
 }
 
 // keepsSessions reports whether the site has sticky sessions. A hash method moves the users of a draining server at once.
@@ -74,8 +72,10 @@ func (r *run) restoreServers(n *node) bool {
 	r.promises.poolChanged()
 	defer r.promises.poolChanged()
 	mayBeLost := r.recovered && r.clusterStatus(n).Epoch == 0
-	if r.command(n, "upstream", "reset", "app") != 0 || mayBeLost {
-		return false
+	for _, upstream := range r.deployedUpstreams() {
+		if r.command(n, "upstream", "reset", upstream) != 0 || mayBeLost {
+			return false
+		}
 	}
 	r.deployment.mayHaveLeftServers = false
 	for _, b := range r.pool.all {
@@ -107,7 +107,7 @@ func (r *run) checkClosedServers() {
 func (r *run) restartServer(n *node, _ []string) bool {
 	b := r.spareBackends()[0]
 	return r.deploy(b, func() bool {
-		if r.command(n, "upstream", "drain", "app", b.Addr, "--until-idle", idleTime.String(), "--timeout", idleTimeout.String()) != 0 {
+		if r.command(n, append([]string{"upstream", "drain", "app", b.Addr}, r.deploymentOptions()...)...) != 0 {
 			return false
 		}
 		b.Kill()
@@ -122,6 +122,7 @@ func (r *run) roll(n *node, _ []string) bool {
 	restarts := map[*backend]int{}
 	var firstRestartedAt time.Time
 	var listensAt time.Time // of the server that was restarted last
+	var inUse []string      // the servers that were restarted with active users
 	wasEarly := false
 	n.InstallHook(restartProgram, func(_ context.Context, args []string) (string, error) {
 		b := backends[slices.IndexFunc(backends, func(b *backend) bool { return b.Addr == args[0] })]
@@ -130,6 +131,9 @@ func (r *run) roll(n *node, _ []string) bool {
 		restarts[b]++
 		wasEarly = wasEarly || time.Now().Before(listensAt)
 		listensAt = time.Now().Add(serverStartTime)
+		if age := time.Since(b.LastSessionUse()); age < idleTime {
+			inUse = append(inUse, fmt.Sprintf("%s %v after a click", b.Name, age))
+		}
 		if b == backends[0] {
 			firstRestartedAt = time.Now()
 		}
@@ -140,8 +144,7 @@ func (r *run) roll(n *node, _ []string) bool {
 	isPoolKnown := !n.isBehind
 	poolChangedAt := r.pool.changedAt
 	return r.deploy(r.pool.listed[0], func() bool {
-		options := []string{"--until-idle", idleTime.String(), "--timeout", idleTimeout.String()}
-		exitCode := r.command(n, slices.Concat([]string{"upstream", "roll", "app"}, options, []string{"--", restartProgram, "{address}"})...)
+		exitCode := r.command(n, slices.Concat([]string{"upstream", "roll", "app"}, r.deploymentOptions(), []string{"--", restartProgram, "{address}"})...)
 		r.checkLastServerKept(firstRestartedAt)
 		if exitCode != 0 {
 			for _, b := range r.pool.all {
@@ -151,6 +154,9 @@ func (r *run) roll(n *node, _ []string) bool {
 			return false
 		}
 		r.deployment.mayHaveLeftServers = false
+		if r.isEnforced("a successful roll logs out no active user", r.deployment.mayOverlookUsers) && len(inUse) > 0 {
+			r.violate(loginsKept, "the roll has succeeded, and has restarted %v", inUse)
+		}
 		isPoolStable := isPoolKnown && r.pool.changedAt.Equal(poolChangedAt)
 		isEnforced := r.isEnforced("a roll restarts each server once, in turn", exception("the pool has just changed").unless(isPoolStable))
 		if isEnforced && (wasEarly || time.Now().Before(listensAt)) {
@@ -175,14 +181,15 @@ func (r *run) checkLastServerKept(restartedAt time.Time) {
 	}
 }
 
-// deploy runs commands that wait until servers are idle. Meanwhile the users leave one by one, and one downloads a file
-// from the first of those servers.
+// deploy runs commands that wait until servers are idle. Meanwhile the users leave one by one, and one of the first
+// of those servers stays active.
 func (r *run) deploy(first *backend, commands func() (hasSucceeded bool)) bool {
 	r.deployment.isRunning = true
+	r.deployment.mayOverlookUsers = promised
 	r.deployment.mayHaveLeftServers = true
 	mayFail := r.promises.mayDisturbCommand()
 	r.promises.update()
-	download := r.startDownload(first)
+	lastVisit := r.startActiveUser(first)
 	hasSucceeded := commands()
 	for _, u := range r.users {
 		r.promises.notePause(u)
@@ -190,14 +197,14 @@ func (r *run) deploy(first *backend, commands func() (hasSucceeded bool)) bool {
 	}
 	r.promises.update()
 	r.deployment.isRunning = false
-	if r.isEnforced("a deployment succeeds and cuts no download", mayFail(), r.promises.mayHaveUnstableServers()) {
+	if r.isEnforced("a deployment succeeds and cuts no request", mayFail(), r.promises.mayHaveUnstableServers()) {
 		if !hasSucceeded {
 			r.violate(truthfulCommands, "the deployment fails in a healthy cluster")
 		}
 		select {
-		case v := <-download:
+		case v := <-lastVisit:
 			if v.response != first.Name {
-				r.violate(loginsKept, "a download from %s has ended with %v", first.Name, v)
+				r.violate(loginsKept, "an active user of %s has ended with %v", first.Name, v)
 			}
 		default:
 		}
@@ -205,22 +212,19 @@ func (r *run) deploy(first *backend, commands func() (hasSucceeded bool)) bool {
 	return hasSucceeded
 }
 
-// startDownload starts a long request for a user of a server, if it has one.
-func (r *run) startDownload(b *backend) (ended <-chan *visit) {
-	i := slices.IndexFunc(r.users, func(u *user) bool { return u.server == b && u.mayMove == promised && u.pause == shortPause })
-	if i < 0 {
-		return nil
+func (r *run) deploymentOptions() []string {
+	options := []string{"--until-idle", idleTime.String(), "--timeout", idleTimeout.String()}
+	if sharesServers(r.settings) {
+		options = append(options, "--all-upstreams")
 	}
-	client := nodetest.NewUserOn(r.Clients, 2*downloadTime)
-	client.Cookies = maps.Clone(r.users[i].Cookies)
-	nodes := r.running()
-	v := &visit{path: "/slow?" + downloadTime.String(), entrance: nodes[len(nodes)-1].Addr.String()}
-	result := make(chan *visit, 1)
-	go func() {
-		v.response = get(client, v.entrance, v.path)
-		result <- v
-	}()
-	return result
+	return options
+}
+
+func (r *run) deployedUpstreams() []string {
+	if sharesServers(r.settings) {
+		return []string{"app", "api"}
+	}
+	return []string{"app"}
 }
 
 // waitsForUsers reports whether a command or a release may be waiting for a server to become idle.

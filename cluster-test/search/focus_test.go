@@ -54,7 +54,7 @@ func mainFocuses() []focus {
 		"break dns erring|dead|refusing holder|leader|standbys; wait 5s; add-backend|move-backend|retire-backend; wait 50s",
 	}
 	deployments := focus{
-		settings:     map[string]choices{"sticky": words("cookie learn route"), "checks": words("on on off")},
+		settings:     map[string]choices{"sticky": words("cookie learn route"), "checks": words("on on off"), "shared": words("on off")},
 		operations:   words("roll roll roll restart-server restart-server close-server break restart"),
 		dependencies: words(clusterLinks),
 		plots: choices{

@@ -9,6 +9,7 @@ import (
 // updateNodeStates notes which nodes may lack a change of the servers or the keys.
 func (p *promises) updateNodeStates() {
 	r := p.r
+	r.deployment.mayOverlookUsers = cmp.Or(r.deployment.mayOverlookUsers, p.mayOverlookNode(), quorumRecovered.when(r.recovered))
 	if !p.mustReplicate() {
 		p.outOfStepAt = time.Now()
 	}

@@ -81,6 +81,9 @@ func (r *run) appServers() string {
 	if r.settings.is("sync", "on") {
 		servers = serverAddress.ReplaceAllString(servers, "$0 max_conns=1000")
 	}
+	if keepsSessions(r.settings) && r.settings.is("hold", "on") {
+		servers += "sticky_hold 1s;"
+	}
 	if hasCanary(r.settings) {
 		servers += "release_key $cookie_user;"
 	}
@@ -101,6 +104,10 @@ func (r *run) httpBlock(version string, checkStatus int) string {
 	if hasCanary(r.settings) {
 		servers := r.release.servers
 		blocks += fmt.Sprintf(canaryTemplate, r.stickyDirective("next"), servers[0].Addr, servers[1].Addr)
+	}
+	if sharesServers(r.settings) {
+		blocks += fmt.Sprintf("upstream api { zone api 64k; %s %s }", r.stickyDirective("api"), r.appServers())
+		locations += fmt.Sprintf("location /api/ { proxy_pass http://api/; %s }", checks)
 	}
 	if hasCache(r.settings) {
 		blocks += cacheBlock

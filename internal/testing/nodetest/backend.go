@@ -45,6 +45,7 @@ type Backend struct {
 
 	mu           sync.Mutex
 	active, peak int // requests for /slow
+	lastSessionUse time.Time
 }
 
 // AddBackend starts a backend on a new machine, and adds its HostName to the DNS.
@@ -122,10 +123,13 @@ func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/login":
 		id := rand.Text() + "." + b.Name
 		b.sessions.Store(id, true)
+		b.noteSessionUse()
 		http.SetCookie(w, &http.Cookie{Name: SessionCookie, Value: id})
 		http.SetCookie(w, &http.Cookie{Name: "route", Value: fmt.Sprintf("%x", md5.Sum([]byte(b.Addr)))})
 	case "/account":
-		if !b.hasSession(r) {
+		if b.hasSession(r) {
+			b.noteSessionUse()
+		} else {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
 	}
@@ -161,6 +165,19 @@ func (b *Backend) TakePeak() int {
 	peak := b.peak
 	b.peak = b.active
 	return peak
+}
+
+func (b *Backend) noteSessionUse() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lastSessionUse = time.Now()
+}
+
+// LastSessionUse returns when a user last logged in, or made a request for /account with a valid session.
+func (b *Backend) LastSessionUse() time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.lastSessionUse
 }
 
 func (b *Backend) hasSession(r *http.Request) bool {

@@ -31,8 +31,15 @@ func NewUserOn(h host.Host, timeout time.Duration) *User {
 
 // Get requests a path from an address, which needs no port for 80. It returns the body if the status is 200, and otherwise the
 // status and the body, or the error.
-func (u *User) Get(addr, path string) string {
-	request, err := http.NewRequest(http.MethodGet, "http://"+addr+path, nil)
+func (u *User) Get(addr, path string) string { return u.send(http.MethodGet, addr, path, nil) }
+
+// Post is like Get, with a request body.
+func (u *User) Post(addr, path string, body io.Reader) string {
+	return u.send(http.MethodPost, addr, path, body)
+}
+
+func (u *User) send(method, addr, path string, requestBody io.Reader) string {
+	request, err := http.NewRequest(method, "http://"+addr+path, requestBody)
 	if err != nil {
 		return err.Error()
 	}
