@@ -16,7 +16,7 @@ func packageLayers() [][]string {
 		},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
-			"internal/activity", "internal/buildinfo",
+			"internal/activity", "internal/buildinfo", "internal/rollreport",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
 		{"node/internal/nft"},

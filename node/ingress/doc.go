@@ -8,7 +8,8 @@
 //	2  parse     ingress.go turns one Ingress into routes and a policy: the directives of its annotations, which annotation.go
 //	             lists. Each feature has a file. The result is compiled alone, and cached until one of its objects changes
 //	3  merge     merge.go groups the routes by host, and server.go, location.go and upstream.go build the blocks.
-//	             serviceport.go shares affinity between the routes to a Service, and fallback.go adds a route for unmatched paths
+//	             serviceport.go shares affinity between the routes to a Service, canaryaffinity.go extends it to its canaries,
+//	             and fallback.go adds a route for unmatched paths
 //
 // A route (route.go) names no Ingress field, so routes of another API can join them in step 3.
 //
