@@ -16,16 +16,19 @@ import (
 // which needs no disk I/O. Such a write then takes 8 ms instead of 87. The simpler alternative, a CommitTimeout of 50
 // ms, makes every write wait for that timeout.
 
-// commitNotifier sends new Raft commit indexes to followers without delay, using one goroutine per follower.
+// commitNotifierIdleTimeout is how long the goroutine for a follower waits for the next commit. The follower may have left meanwhile.
+const commitNotifierIdleTimeout = 3 * time.Second
+
+// commitNotifier sends new Raft commit indexes to followers without delay, using one goroutine per follower while there are commits.
 type commitNotifier struct {
 	mu              sync.Mutex
-	followerWakeups map[state.NodeID]chan struct{}
+	followerWakeups map[raftServer]chan struct{}
 	stopped         chan struct{} // closed by stop
 	wg              sync.WaitGroup
 }
 
 func newCommitNotifier() *commitNotifier {
-	return &commitNotifier{followerWakeups: map[state.NodeID]chan struct{}{}, stopped: make(chan struct{})}
+	return &commitNotifier{followerWakeups: map[raftServer]chan struct{}{}, stopped: make(chan struct{})}
 }
 
 // stop ends the goroutines and waits for them. The Raft connections to the followers must already be closed.
@@ -34,6 +37,17 @@ func (n *commitNotifier) stop() {
 	close(n.stopped)
 	n.mu.Unlock()
 	n.wg.Wait()
+}
+
+// removeIfIdle forgets a follower unless it has a pending wakeup, and reports whether it did.
+func (n *commitNotifier) removeIfIdle(follower raftServer) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.followerWakeups[follower]) > 0 {
+		return false
+	}
+	delete(n.followerWakeups, follower)
+	return true
 }
 
 // notifyCommit sends the commit index to followers immediately.
@@ -50,10 +64,10 @@ func (i *raftInstance) notifyCommit(followers []raftServer) {
 		if to.id == i.opts.ID {
 			continue
 		}
-		wakeup := s.followerWakeups[to.id]
+		wakeup := s.followerWakeups[to]
 		if wakeup == nil {
 			wakeup = make(chan struct{}, 1)
-			s.followerWakeups[to.id] = wakeup
+			s.followerWakeups[to] = wakeup
 			loop := func() { i.commitNotifyLoop(to, wakeup) }
 			s.wg.Go(func() { i.opts.Tasks.Loop(s.stopped, "Raft commit notification", loop) })
 		}
@@ -79,11 +93,19 @@ func (i *raftInstance) commitNotifyLoop(to raftServer, wakeup <-chan struct{}) {
 	backoff := retry.Backoff{Max: i.opts.Timeouts.Heartbeat}
 	var retryDue <-chan time.Time
 	var delay time.Duration
+	idle := time.NewTimer(commitNotifierIdleTimeout)
+	defer idle.Stop()
 	for {
+		idle.Reset(commitNotifierIdleTimeout)
 		select {
 		case <-wakeup:
 			delay = time.Millisecond * time.Duration(1+i.numServers()/maxVoters/2) // entries take longer to reach more followers
 		case <-retryDue:
+		case <-idle.C:
+			if retryDue == nil && i.commitNotifier.removeIfIdle(to) {
+				return
+			}
+			continue
 		case <-i.commitNotifier.stopped:
 			return
 		}

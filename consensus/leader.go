@@ -35,6 +35,7 @@ func (c *Consensus) maintenanceLoop(ctx context.Context, i *raftInstance) {
 		} else {
 			health.updateAsFollower(c, i)
 		}
+		c.forgetRemovedNodes(i, health)
 		c.maintenancePassDone.notify()
 		select {
 		case <-changed:

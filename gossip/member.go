@@ -189,9 +189,33 @@ func (r *memberList) markDead(id nodeID) {
 	}
 	m.AliveChangedAt = time.Now()
 	if len(r.members) > maxMembersBeforePruning {
-		maps.DeleteFunc(r.members, func(_ nodeID, m *Member) bool { return !m.Alive })
-		r.sorted = slices.DeleteFunc(r.sorted, func(m *Member) bool { return !m.Alive })
+		r.drop(func(m *Member) bool { return !m.Alive })
 	}
+}
+
+// drop removes the members that match. r.mu must be held.
+func (r *memberList) drop(match func(*Member) bool) {
+	maps.DeleteFunc(r.members, func(_ nodeID, m *Member) bool { return match(m) })
+	r.sorted = slices.DeleteFunc(r.sorted, match)
+}
+
+// dropIfDead removes a member unless it is alive.
+func (r *memberList) dropIfDead(id string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.drop(func(m *Member) bool { return m.ID == id && !m.Alive })
+}
+
+// deadBefore returns a copy of the members that have been dead since before t.
+func (r *memberList) deadBefore(t time.Time) (list []Member) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.sorted {
+		if !m.Alive && m.AliveChangedAt.Before(t) {
+			list = append(list, *m)
+		}
+	}
+	return list
 }
 
 // update calls f on a member under the lock, if the member is known.

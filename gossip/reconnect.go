@@ -29,6 +29,7 @@ const (
 func (g *Gossip) reconnectLoop() {
 	lastTCP := time.Now()
 	for tick.Await(g.ctx, reconnectInterval*time.Duration(1+(g.pacedSize()-1)/5)) {
+		g.forgetRejectedMembers()
 		dead := g.unreachableMembers()
 		// With few dead members in a large cluster, most nodes skip the round. A member that is only overloaded could not answer them all.
 		if len(dead) > 0 && rand.IntN(g.members.size()) >= maxReconnectingNodes*len(dead) {
@@ -68,6 +69,21 @@ func (g *Gossip) unreachableMembers() []Member {
 		}
 	}
 	return slices.DeleteFunc(list, func(m Member) bool { return m.Alive || (g.opts.AdmitMember != nil && g.opts.AdmitMember(m) != nil) })
+}
+
+// rejectedMemberTTL is how long a dead member that AdmitMember rejects stays known.
+const rejectedMemberTTL = time.Minute
+
+// forgetRejectedMembers drops the dead members that cannot return, such as removed nodes.
+func (g *Gossip) forgetRejectedMembers() {
+	if g.opts.AdmitMember == nil {
+		return
+	}
+	for _, m := range g.members.deadBefore(time.Now().Add(-rejectedMemberTTL)) {
+		if g.opts.AdmitMember(m) != nil {
+			g.members.dropIfDead(m.ID)
+		}
+	}
 }
 
 // rejoin exchanges member lists with a dead member if it responds to a ping.

@@ -52,3 +52,14 @@ func (r Record) decodeReport() (HealthReport, error) {
 	out.ProbeLatency = time.Duration(binary.BigEndian.Uint32(r.Value[9:])) * time.Microsecond
 	return out, nil
 }
+
+// HealthReports returns the other nodes' latest reports on the peers whose key is wanted, including recent withdrawals. isWanted must
+// not call into Gossip.
+func (g *Gossip) HealthReports(isWanted func(peerKey uint64) bool) (list []HealthReport) {
+	for _, r := range g.table.selectRecords(func(at recordKindAndKey) bool { return at.kind == kindHealthReport && isWanted(at.key) }) {
+		if report, err := r.decodeReport(); err == nil { // dispatchRecords has logged a malformed one
+			list = append(list, report)
+		}
+	}
+	return list
+}

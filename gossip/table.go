@@ -100,6 +100,25 @@ func (t *recordTable) get(writer nodeID, at recordKindAndKey) []byte {
 	return nil
 }
 
+// selectRecords returns the records of the other nodes that match.
+func (t *recordTable) selectRecords(match func(recordKindAndKey) bool) (list []Record) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for writer, l := range t.recordsByNode {
+		if writer == t.self {
+			continue
+		}
+		batch := recordBatch{originNode: writer, originBootCount: l.bootCount}
+		for at, stored := range l.entries {
+			if match(at) {
+				batch.entries = append(batch.entries, stored.recordEntry)
+			}
+		}
+		list = append(list, batch.records()...)
+	}
+	return list
+}
+
 // localSeq returns the sequence number of this node's last record.
 func (t *recordTable) localSeq() uint64 {
 	t.mu.Lock()

@@ -150,6 +150,9 @@ func (b *Balancer) ReceiveHealthReports(list []health.PeerReport) {
 	b.healthChecker.ReceiveReports(list)
 }
 
+// ForgetHealthReports drops other nodes' reports on peers that have left. If one returns, its reports must be received again.
+func (b *Balancer) ForgetHealthReports(peers []upstream.PeerID) { b.healthChecker.ForgetReports(peers) }
+
 // RenewHealthReports records that nodes are alive, which keeps their reports valid. A node's reports expire after ten
 // seconds without a refresh, or three check intervals if that is longer.
 func (b *Balancer) RenewHealthReports(nodes []string) { b.healthChecker.ExtendReportValidity(nodes) }

@@ -2,8 +2,10 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"encoding/base64"
+	"slices"
 )
 
 // NodeID identifies a node for as long as it keeps its data directory. It is 16 random bytes in hexadecimal.
@@ -28,7 +30,7 @@ type Node struct {
 	Removed  bool   `json:"removed,omitempty"` // permanently removed from the cluster
 }
 
-// EachNode calls f for every node that ever joined, sorted by ID.
+// EachNode calls f for every member and the last maxRemovedNodes removed nodes, sorted by ID.
 func (s *State) EachNode(f func(NodeID, Node)) { s.nodes.Each(f) }
 
 // Node returns the node with the given ID.
@@ -138,5 +140,25 @@ func (c *RemoveNode) apply(d *draftState) *rejection {
 	n.Removed = true
 	n.Modified = d.appliedIndex
 	d.nodes = withEntry(d.nodes, c.ID, n)
+	d.dropOldestRemovedNodes()
 	return nil
+}
+
+// maxRemovedNodes limits the removed nodes in the node table. Their entries keep them from joining again with their old data. Older
+// binaries keep all, which makes a difference only if a node returns that this many others have followed.
+const maxRemovedNodes = 1000
+
+func (d *draftState) dropOldestRemovedNodes() {
+	var removed []NodeID
+	removedAt := map[NodeID]uint64{}
+	for id, n := range d.nodes.All() {
+		if n.Removed {
+			removed = append(removed, id)
+			removedAt[id] = n.Modified
+		}
+	}
+	slices.SortStableFunc(removed, func(a, b NodeID) int { return cmp.Compare(removedAt[a], removedAt[b]) })
+	for _, id := range removed[:max(0, len(removed)-maxRemovedNodes)] {
+		d.nodes = withoutEntry(d.nodes, id)
+	}
 }

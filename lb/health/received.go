@@ -128,3 +128,12 @@ func (l *reportStore) setAlive(ids []string, now time.Time) {
 		l.filter(peer, func(h receivedReport) bool { return !slices.Contains(lost, h.sender) })
 	}
 }
+
+// ForgetReports drops the other nodes' reports on peers that this node no longer has. Their withdrawal would not reach the checker.
+func (c *Checker) ForgetReports(peers []upstream.PeerID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, peer := range peers {
+		delete(c.receivedReports.reportsByPeer, peer)
+	}
+}

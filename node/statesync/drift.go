@@ -144,10 +144,17 @@ func (d *configDrift) storeRecord(r gossip.Record) bool {
 	return true
 }
 
-// retryConfigComparisons repeats the comparisons that failed.
+// retryConfigComparisons repeats the comparisons that failed, after forgetting the nodes that were removed.
 func (f *Syncer) retryConfigComparisons() {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
+	s := f.cluster.State()
+	for id := range f.configDrift.publishedByNode {
+		if n, _ := s.Node(state.NodeID(id)); n.Removed {
+			delete(f.configDrift.publishedByNode, id)
+			delete(f.configDrift.fingerprintFetchFailed, id)
+		}
+	}
 	for id := range f.configDrift.fingerprintFetchFailed {
 		delete(f.configDrift.fingerprintFetchFailed, id)
 		f.startConfigComparison(id)

@@ -1,7 +1,6 @@
 package statesync
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -13,23 +12,17 @@ import (
 	"github.com/weir-lb/weir/node/capability"
 )
 
-// Gossip identifies upstream peers by 64-bit keys, which a node can resolve only if it has that peer. Health reports on
-// unknown peers are kept until those peers appear.
+// Gossip identifies upstream peers by 64-bit keys, which a node can resolve only if it has that peer. The balancer therefore has only
+// the reports on this node's peers. When a peer appears, its reports are read from gossip's own table.
 
-// maxUnknownPeerReports bounds the health reports held for upstream peers that this node does not know yet.
-// peerRefreshInterval is how often it checks whether those peers have appeared.
-const (
-	maxUnknownPeerReports = 100_000
-	peerRefreshInterval   = time.Second
-)
+// peerRefreshInterval is how often the node checks whether peers have appeared or left.
+const peerRefreshInterval = time.Second
 
 // peerIndex maps the 64-bit keys in gossiped health reports to this node's upstream peers.
 type peerIndex struct {
-	peersByKey            map[uint64]upstream.PeerID
-	peersRevision         lb.PeersRevision // revision of the balancer's peer list from which peersByKey was built
-	lastRefresh           time.Time
-	unknownPeerReports    map[uint64][]gossip.HealthReport // each node's latest report on peers that this node does not know
-	numUnknownPeerReports int
+	peersByKey    map[uint64]upstream.PeerID
+	peersRevision lb.PeersRevision // revision of the balancer's peer list from which peersByKey was built
+	lastRefresh   time.Time
 }
 
 // Report implements lb.ClusterSync.
@@ -85,12 +78,14 @@ func (g *reportGate) open(publish func(gossip.HealthReport)) {
 // and onGossipRecords concurrently.
 func (f *Syncer) onHealthReports(list []gossip.HealthReport) {
 	f.refreshPeerIndex()
+	f.deliverHealthReports(list)
+}
+
+func (f *Syncer) deliverHealthReports(list []gossip.HealthReport) {
 	known := make([]health.PeerReport, 0, len(list))
 	for _, r := range list {
 		if peer, ok := f.peerIndex.peersByKey[r.PeerKey]; ok {
 			known = append(known, toHealthReport(peer, &r))
-		} else {
-			f.peerIndex.addUnknownPeerReport(r)
 		}
 	}
 	f.Balancer.ReceiveHealthReports(known)
@@ -107,25 +102,12 @@ func toHealthReport(peer upstream.PeerID, r *gossip.HealthReport) health.PeerRep
 	return h
 }
 
-// addUnknownPeerReport stores a health report on an upstream peer that this node does not know yet.
-func (index *peerIndex) addUnknownPeerReport(r gossip.HealthReport) {
-	list := index.unknownPeerReports[r.PeerKey]
-	i := slices.IndexFunc(list, func(o gossip.HealthReport) bool { return o.ReporterNode == r.ReporterNode })
-	switch {
-	case i >= 0 && cmp.Or(cmp.Compare(list[i].BootCount, r.BootCount), cmp.Compare(list[i].Seq, r.Seq)) > 0:
-	case i >= 0:
-		list[i] = r
-	case index.numUnknownPeerReports < maxUnknownPeerReports:
-		index.unknownPeerReports[r.PeerKey] = append(list, r)
-		index.numUnknownPeerReports++
-	}
-}
-
-// refreshPeerIndex rebuilds the index if the upstream peers have changed, and delivers the health reports that were
-// held for newly known peers.
+// refreshPeerIndex rebuilds the index if the upstream peers have changed. The balancer then loses the reports on those that have
+// left, and gets the reports on the new ones.
 func (f *Syncer) refreshPeerIndex() {
 	index := &f.peerIndex
-	if time.Since(index.lastRefresh) < peerRefreshInterval {
+	g := f.cluster.Gossip() // its callbacks can run before the cluster has stored it
+	if g == nil || time.Since(index.lastRefresh) < peerRefreshInterval {
 		return
 	}
 	index.lastRefresh = time.Now()
@@ -134,21 +116,22 @@ func (f *Syncer) refreshPeerIndex() {
 		return
 	}
 	index.peersRevision = revision
+	before := index.peersByKey
 	index.peersByKey = map[uint64]upstream.PeerID{}
 	for _, id := range f.Balancer.Peers() {
 		index.peersByKey[id.Key()] = id
 	}
-	var reports []health.PeerReport
-	for key, list := range index.unknownPeerReports {
-		if peer, ok := index.peersByKey[key]; ok {
-			for i := range list {
-				reports = append(reports, toHealthReport(peer, &list[i]))
-			}
-			index.numUnknownPeerReports -= len(list)
-			delete(index.unknownPeerReports, key)
+	var departed []upstream.PeerID
+	for key, id := range before {
+		if _, remains := index.peersByKey[key]; !remains {
+			departed = append(departed, id)
 		}
 	}
-	f.Balancer.ReceiveHealthReports(reports)
+	f.Balancer.ForgetHealthReports(departed)
+	f.deliverHealthReports(g.HealthReports(func(key uint64) bool {
+		_, wasKnown := before[key]
+		return !wasKnown
+	}))
 }
 
 // OnMembers implements cluster.Observer. It updates the set of nodes that share health checks.

@@ -110,7 +110,6 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 		removalStates:         map[state.DNSQuery]*removalState{},
 		removedServersChanged: make(chan struct{}, 1),
 		inheritedRecords:      map[state.DNSQuery][]config.Record{},
-		peerIndex:             peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
 		configDrift: configDrift{
 			publishedByNode:        map[string]publishedHash{},
 			diffsByNode:            map[string]string{},

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ type connPool struct {
 	unclaimed   map[string][]*pendingHandshake // by address, handshakes whose callers have given up
 	dials       map[string]chan struct{}       // by address, one element per dial in progress
 	respondedAt map[string]time.Time           // by address, the time of the latest response
+	lastSweep   time.Time
 }
 
 func newConnPool() *connPool {
@@ -93,23 +95,47 @@ func (p *connPool) respondedSince(addr string, t time.Time) bool {
 func (p *connPool) dialSlots(addr string) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.sweepIfDue()
 	if p.dials[addr] == nil {
 		p.dials[addr] = make(chan struct{}, maxDialsPerAddr)
 	}
 	return p.dials[addr]
 }
 
-// get returns an idle connection, or nil. It closes connections that have been idle for so long that the remote side
-// drops them.
+// sweepIfDue forgets the addresses that are no longer called, such as those of removed nodes. p.mu must be held.
+func (p *connPool) sweepIfDue() {
+	if time.Since(p.lastSweep) < idleTimeout {
+		return
+	}
+	p.lastSweep = time.Now()
+	maps.DeleteFunc(p.respondedAt, func(_ string, at time.Time) bool { return time.Since(at) > idleTimeout })
+	maps.DeleteFunc(p.unclaimed, func(_ string, list []*pendingHandshake) bool { return len(list) == 0 })
+	maps.DeleteFunc(p.dials, func(_ string, slots chan struct{}) bool { return len(slots) == 0 })
+	for addr := range p.idle {
+		if len(p.closeExpired(addr)) == 0 {
+			delete(p.idle, addr)
+		}
+	}
+}
+
+// closeExpired closes the connections to addr that have been idle for so long that the remote side drops them, and returns the others.
+// p.mu must be held.
+func (p *connPool) closeExpired(addr string) []*Conn {
+	p.idle[addr] = slices.DeleteFunc(p.idle[addr], func(c *Conn) bool {
+		isExpired := time.Since(c.idleSince) > idleTimeout
+		if isExpired {
+			_ = c.Close()
+		}
+		return isExpired
+	})
+	return p.idle[addr]
+}
+
+// get returns an idle connection, or nil.
 func (p *connPool) get(addr string) *Conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	list := p.idle[addr]
-	for len(list) > 0 && time.Since(list[0].idleSince) > idleTimeout {
-		_ = list[0].Close()
-		list = list[1:]
-	}
-	p.idle[addr] = list
+	list := p.closeExpired(addr)
 	if len(list) == 0 {
 		return nil
 	}
@@ -121,6 +147,7 @@ func (p *connPool) get(addr string) *Conn {
 // put returns a connection to the pool after a response, or closes it if the pool is full.
 func (p *connPool) put(addr string, c *Conn) {
 	p.mu.Lock()
+	p.sweepIfDue()
 	c.idleSince = time.Now()
 	p.respondedAt[addr] = c.idleSince
 	full := len(p.idle[addr]) >= maxIdleConnsPerAddr

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -74,6 +75,7 @@ func isReachable(n admin.Node) bool { return n.Alive && n.Capabilities.Has(capab
 // replicate sends records to all other nodes, and waits until enough have saved them. If too few do, it waits for this node's journal.
 func (s *Service) replicate(wait time.Duration, list ...*record) {
 	nodes, total := s.otherNodes()
+	s.forgetRemovedPeers()
 	saved := make(chan bool, len(nodes))
 	healthy := 0
 	for _, n := range nodes {
@@ -90,6 +92,16 @@ func (s *Service) replicate(wait time.Duration, list ...*record) {
 	if needed == 0 || !awaitCopies(saved, len(nodes), needed, wait) {
 		s.awaitJournal(ctx)
 	}
+}
+
+// forgetRemovedPeers drops the failing peers that are no longer in the cluster.
+func (s *Service) forgetRemovedPeers() {
+	all := s.opts.Cluster.Nodes()
+	s.peers.mu.Lock()
+	defer s.peers.mu.Unlock()
+	maps.DeleteFunc(s.peers.byID, func(id string, p *peer) bool {
+		return !p.isSending && !slices.ContainsFunc(all, func(n admin.Node) bool { return n.ID == id })
+	})
 }
 
 // awaitCopies reports whether needed of the responses on saved are true within wait.
