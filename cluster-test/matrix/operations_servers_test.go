@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/weir-lb/weir/node/admin"
@@ -17,6 +18,7 @@ func serverOperations() []*operation {
 		{name: "server-undo", covers: []string{"POST /changes/{index}/undo"}, prepare: prepareServerUndo},
 		{name: "shared-slots", covers: []string{"load sharing", "load coordinator"}, prepare: prepareSharedSlots, since: lastRelease, permanent: true},
 		{name: "discovery", prepare: prepareDiscovery},
+		{name: "drain-until-gone", covers: []string{"drains until gone"}, prepare: prepareDrainUntilGone, since: unreleased},
 		{name: "eject", covers: []string{"outlier detection", "health monitor", "health comparison"}, prepare: prepareEjection, permanent: true},
 	}
 }
@@ -65,6 +67,19 @@ func prepareDiscovery(c *cluster, _ *node) change {
 		before:  "first",
 		after:   "moved",
 	}
+}
+
+func prepareDrainUntilGone(c *cluster, via *node) change {
+	ch := prepareDiscovery(c, via)
+	c.await("the drain", func() error {
+		if r := via.runUnrecorded("upstream", "drain", "discovered", c.backend(9100), "--until-gone"); r.exitCode != 0 {
+			return errors.New(r.output)
+		}
+		return nil
+	})
+	ch.status = []string{"upstream", "history", "discovered"}
+	ch.statusAfter = "^CHANGE.*\n.*the address has left discovery"
+	return ch
 }
 
 // prepareEjection relies on observe for the traffic.
