@@ -102,6 +102,9 @@ func (svc *Service) addHealthCheckDetails(u *Upstream) {
 // terminating.
 const terminatingReason = "the endpoint is terminating"
 
+// drainedByCheckReason is the reason shown for a peer whose response to a health check satisfies drain=.
+const drainedByCheckReason = "its health check response asks for no new clients"
+
 // unlistedReason is the reason shown for a peer that only drain_removed keeps.
 const unlistedReason = "removed by discovery"
 
@@ -129,6 +132,9 @@ func upstreamStatus(u *lb.UpstreamStatus, edits *state.UpstreamEdits) Upstream {
 		}
 		addResponseStats(&peer, &p)
 		peer.Locality = p.Locality
+		if p.DrainedByCheck && p.State == upstream.StateDraining {
+			peer.Reason = drainedByCheckReason
+		}
 		if p.Terminating && p.State == upstream.StateDraining {
 			peer.Reason = terminatingReason
 		}
@@ -217,6 +223,8 @@ func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
 			peer.Since = c.Since
 		case p.State == upstream.StateDraining && p.IsTerminating():
 			peer.Reason = terminatingReason
+		case p.State == upstream.StateDraining && p.IsDrainedByCheck() && adminState.State != state.AdminStateDrain:
+			peer.Reason = drainedByCheckReason
 		case hasAdminState:
 			peer.Reason = cmp.Or(adminState.Reason, "set by "+adminState.Actor)
 			peer.Since = time.UnixMilli(adminState.Since)
