@@ -113,3 +113,27 @@ func TestNoQuorumErrorMessages(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestLeaderKeepsNoGoroutineForIdleFollower(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		leader, others := startCluster(t, 3, t.TempDir).leader()
+		engine, _ := leader.up().engine()
+		notifier := engine.(*raftInstance).commitNotifier
+		count := func() int {
+			notifier.mu.Lock()
+			defer notifier.mu.Unlock()
+			return len(notifier.followerWakeups)
+		}
+		for id := range state.ServerID(2) {
+			start := time.Now()
+			_, err := others[0].up().Propose(timeoutCtx(t, time.Second), addServer(1+id))
+			if took := time.Since(start); err != nil || count() != 2 || took > testTimeouts().Heartbeat/2 {
+				t.Fatalf("a write on a follower took %v, with %d goroutines: %v", took, count(), err)
+			}
+			time.Sleep(2 * commitNotifierIdleTimeout)
+			if n := count(); n != 0 {
+				t.Fatalf("%d goroutines remain", n)
+			}
+		}
+	})
+}
