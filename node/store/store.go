@@ -129,6 +129,12 @@ func (s *Store) Get(key string) (data []byte, revision uint64, err error) {
 	return data, st.Document(key).Revision, err
 }
 
+// Stored is like Get, but does not decrypt the data. It is a cheap way to notice a change.
+func (s *Store) Stored(key string) (data []byte, revision uint64) {
+	doc := s.log.State().Document(key)
+	return doc.Data, doc.Revision
+}
+
 // Revision returns the revision of a document, or 0 if it does not exist.
 func (s *Store) Revision(key string) uint64 { return s.log.State().Document(key).Revision }
 

@@ -103,10 +103,10 @@ type decodedCatalog struct {
 // sharedCatalog is like readCatalog, but its result must not be modified. It is for periodic work: decoding the catalog each time was a
 // third of the CPU time of the simulated scenario matrix.
 func (s *Service) sharedCatalog() (*versionCatalog, error) {
-	data, revision, err := s.Store.Get(catalogDocument.Key)
+	data, revision := s.Store.Stored(catalogDocument.Key)
 	last := s.decodedCatalog.Load()
 	isUnchanged := last != nil && last.catalog.revision == revision && bytes.Equal(last.data, data) // a recovery can repeat a revision
-	if err == nil && isUnchanged {
+	if isUnchanged {
 		return last.catalog, nil
 	}
 	c, err := readCatalog(s.Store)
