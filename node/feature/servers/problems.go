@@ -213,7 +213,9 @@ func (l *problemList) checkUpstream(u *upstreamHealth) {
 			if p.Reason == terminatingReason {
 				continue // a terminating Kubernetes endpoint is normal in a rolling update and needs no operator action
 			}
-			p.Reason = "it receives only requests of existing sessions"
+			if p.Reason != drainedByCheckReason {
+				p.Reason = "it receives only requests of existing sessions"
+			}
 			draining = append(draining, p)
 		}
 	}
