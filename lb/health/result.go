@@ -220,15 +220,17 @@ func (c *Checker) logHealthChangeAfterProbe(t *probeTask, f ProbeResult) {
 	level := errorlog.Notice
 	state := "healthy"
 	suffix := ""
+	name := t.check.MatchName
 	switch s.health {
 	case upstream.HealthDraining:
 		state = "draining"
+		name = t.check.DrainName
 	case upstream.HealthUnhealthy:
 		level = errorlog.Error
 		state = "unhealthy (" + f.describe() + ")"
 		suffix = t.logSuffix()
 	}
-	c.opts.Log.Logf(level, 0, "peer is %s, health check %q of peer %s in upstream %q%s", state, t.check.MatchName, s.id.Addr, s.id.Upstream, suffix)
+	c.opts.Log.Logf(level, 0, "peer is %s, health check %q of peer %s in upstream %q%s", state, name, s.id.Addr, s.id.Upstream, suffix)
 }
 
 // logSuffix returns the check's description after a comma, or "" if it has none.

@@ -237,9 +237,14 @@ func (x *upstreamFetch) elapsed() time.Duration {
 // freeIfNoResponse frees x unless Fetch returned it as the response body, so it cleans up after a failure or panic.
 func (x *upstreamFetch) freeIfNoResponse() {
 	if !x.hasResponse {
-		x.endPendingUse()
-		x.free()
+		x.freeAfterFailure()
 	}
+}
+
+// freeAfterFailure is separate so that the compiler can inline freeIfNoResponse.
+func (x *upstreamFetch) freeAfterFailure() {
+	x.endPendingUse()
+	x.free()
 }
 
 // free releases all resources and returns x to the pool.
