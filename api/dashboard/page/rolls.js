@@ -45,13 +45,14 @@ function rollPanel(r) {
   const target = href('upstreams', { protocol: name === r.upstream ? 'http' : 'stream', name });
   const present = Object.keys(phases).filter((phase) => r.phases[phase]);
   const counts = present.map((phase) => `${count(r.phases[phase])} ${phase}`).join(', ');
-  const length = duration(Math.max(0, (r.state === 'running' ? Date.now() : Date.parse(r.updated_at)) - Date.parse(r.started_at)));
+  const end = r.state === 'running' ? `running for ${duration(Math.max(0, Date.now() - Date.parse(r.started_at)))}`
+    : `${r.state === 'abandoned' ? 'last report' : 'ended'} at ${timestamp(r.updated_at)}`;
   return panel(`roll-${r.id}`, ['Roll of ', link(target, r.upstream)], null,
     h('div', { key: 'progress', class: 'release' },
       status(severity, [h('b', null, label), `: ${count(r.phases.restarted ?? 0)} of ${count(r.total)} servers restarted`], r.reason,
-        `Started by ${r.actor} at ${timestamp(r.started_at)}, ${r.state === 'running' ? 'running' : 'ran'} for ${length}`),
+        `Started by ${r.actor} at ${timestamp(r.started_at)}, ${end}`),
       h('div', { class: 'roll-progress' },
-        h('span', { class: 'bar' }, present.map((phase) => h('i', { key: phase, class: phases[phase], css: { 'flex-grow': r.phases[phase] } }))),
+        h('span', { class: 'bar' }, present.map((phase) => h('i', { key: phase, class: phase === 'pending' ? phase : phases[phase], css: { 'flex-grow': r.phases[phase] } }))),
         h('small', { class: 'dim' }, counts))),
     r.current.length > 0 && h('ul', { key: 'servers', class: 'roll-servers' }, r.current.map((s) => h('li', { key: s.addresses.join() },
       status(phases[s.phase] ?? 'wait', s.addresses.join(', '), `${r.state === 'abandoned' ? 'was ' : ''}${s.phase}`, s.reason)))));

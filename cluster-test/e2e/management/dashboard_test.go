@@ -41,6 +41,7 @@ func TestDashboard(t *testing.T) {
 	d.checkOverview()
 	d.checkRoutes()
 	d.checkUpstreams()
+	d.checkRoll()
 	d.checkManyServers()
 	d.checkCluster()
 	d.checkKeyvals()

@@ -29,6 +29,8 @@ const (
 type document struct {
 	rollreport.Roll
 	Parallel int `json:"parallel"` // the most servers that have been in progress at once
+	// HasReverted is set once a server has been in the phase reverting, which it leaves again while its tabs are closed.
+	HasReverted bool `json:"has_reverted,omitempty"`
 	// PackedServers replaces Servers in the store, as JSON in DEFLATE. A roll writes the document several times for each server.
 	PackedServers []byte `json:"packed_servers"`
 }
@@ -67,10 +69,12 @@ func (d *document) unpack() error {
 	return json.NewDecoder(io.LimitReader(r, maxEscapedBytes)).Decode(&d.Servers)
 }
 
+func (d *document) hasEnded() bool { return d.State == rollreport.Succeeded || d.State == rollreport.Failed }
+
 // after returns the document that follows d, which may be zero, when a report arrives for an upstream.
 func (d *document) after(key config.UpstreamKey, report rollreport.Report, actor string, now time.Time) (document, error) {
 	isSameRoll := d.ID == report.ID
-	if isSameRoll && d.State != rollreport.Running && report.State != d.State {
+	if isSameRoll && d.hasEnded() && report.State != d.State {
 		return document{}, admin.Errorf(admin.Conflict, "roll %s of upstream %q has already %s", d.ID, key, d.State)
 	}
 	if !isSameRoll && d.State == rollreport.Running && report.State != rollreport.Running {
@@ -87,11 +91,13 @@ func (d *document) after(key config.UpstreamKey, report rollreport.Report, actor
 		if s.Phase.InProgress() {
 			next.Parallel++
 		}
+		next.HasReverted = next.HasReverted || s.Phase == rollreport.Reverting || s.Phase == rollreport.Reverted
 	}
 	if isSameRoll {
 		next.Actor = d.Actor
 		next.StartedAt = d.StartedAt
 		next.Parallel = max(next.Parallel, d.Parallel)
+		next.HasReverted = next.HasReverted || d.HasReverted
 	}
 	return next, nil
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/weir-lb/weir/node/history"
 )
 
-const eventKind = "roll"
-
 // maxProgressEvents limits the events for the servers that one roll has restarted, so that a large pool does not displace all others.
 const maxProgressEvents = 20
 
@@ -18,12 +16,12 @@ const maxProgressEvents = 20
 func (d *document) eventsSince(before *document) (list []history.Event) {
 	add := func(severity admin.Severity, text string) {
 		name := d.Upstreams[0]
-		list = append(list, history.Event{Kind: eventKind, Severity: string(severity), Object: name, Text: "roll of " + name + text})
+		list = append(list, history.Event{Kind: history.RollEvent, Severity: string(severity), Object: name, Text: "roll of " + name + text})
 	}
 	progress := d.Progress()
 	if before.ID != d.ID {
 		add("", fmt.Sprintf(" started by %s: %s", d.Actor, countText(&progress)))
-	} else if before.State != rollreport.Running {
+	} else if before.hasEnded() {
 		return nil
 	}
 	earlier := map[string]rollreport.Phase{}

@@ -123,6 +123,7 @@ func (svc *Service) storeReport(ctx context.Context, key config.UpstreamKey, rep
 			return 0, err
 		}
 		before, revision, _ := stored.Read(svc.store) // the write repairs an invalid document, and refuses to replace a newer one
+		before.State = svc.stateOf(&before)
 		next, err := before.after(key, report, actor, time.Now().UTC().Truncate(time.Millisecond))
 		if err != nil {
 			return 0, err

@@ -105,14 +105,13 @@ func (t *trafficState) startClosing(ctx context.Context, d *document, addresses 
 
 // stages tells the balancer which servers the roll will not restart again. Once it reverts, those are the ones with the old version.
 func (d *document) stages() *upstream.Roll {
-	isReverting := d.Count(rollreport.Reverting)+d.Count(rollreport.Reverted) > 0
 	roll := &upstream.Roll{Parallel: d.Parallel}
 	for _, s := range d.Servers {
 		stage := upstream.RollInProgress
 		switch {
 		case s.Phase == rollreport.Skipped:
 			continue
-		case isReverting && s.Phase == rollreport.Restarted, !isReverting && s.Phase == rollreport.Pending:
+		case d.HasReverted && s.Phase == rollreport.Restarted, !d.HasReverted && s.Phase == rollreport.Pending:
 			stage = upstream.RollPending
 		case s.Phase == rollreport.Restarted, s.Phase == rollreport.Reverted, s.Phase == rollreport.Pending:
 			stage = upstream.RollDone
