@@ -39,7 +39,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 
 		defaultHashMapping: cfg.defaultHashMapping,
 	}
-	cfg.Sticky.Backends = stickyBackends{p}
+	cfg.Sticky.Backends = poolBackends{p}
 	p.sticky = sticky.NewPolicy(cfg.Sticky, cfg.Key)
 	if old == nil {
 		p.shared = &sharedPoolState{nextSlowStartStep: timeNever}

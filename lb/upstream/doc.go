@@ -39,7 +39,7 @@
 // cookie value for the response, and [Pool.LearnSession] records an application session in a table. Every method prefers the
 // bound peer and rebinds the client only if that peer is unavailable. A draining peer keeps its bound clients.
 // After an outage of all peers, [Pool.RecheckStickyPeer] checks the bound peer before the client is rebound (outage.go).
-// A client belongs to a backend (backend.go), not to a server line. stickybackends.go and formerids.go find it when its ID has changed.
+// A client belongs to a backend (backend.go), not to a server line. backendindex.go and formerids.go find it when its ID has changed.
 // Package sticky has the cookie format, the keys and the session table.
 //
 // # Queueing and slow start

@@ -72,16 +72,16 @@ func (f *formerIDs) dropOldest() {
 }
 
 // FindFormer implements sticky.Backends.
-func (s stickyBackends) FindFormer(id ServerID) ServerID {
+func (s poolBackends) FindFormer(id ServerID) ServerID {
 	return s.findFormer(func(f *formerIDs) *formerPeer { return f.byID[id] })
 }
 
 // FindFormerByPlainID implements sticky.Backends.
-func (s stickyBackends) FindFormerByPlainID(id []byte) ServerID {
+func (s poolBackends) FindFormerByPlainID(id []byte) ServerID {
 	return s.findFormer(func(f *formerIDs) *formerPeer { return f.byPlainID[string(id)] })
 }
 
-func (s stickyBackends) findFormer(find func(*formerIDs) *formerPeer) ServerID {
+func (s poolBackends) findFormer(find func(*formerIDs) *formerPeer) ServerID {
 	owner := s.pool.shared.owner
 	if owner == nil {
 		return 0

@@ -34,14 +34,14 @@ func (g *peerGroup) indexByBackend() *backendIndex {
 	return x
 }
 
-// stickyBackends implements sticky.Backends for a Pool.
-type stickyBackends struct{ pool *Pool }
+// poolBackends implements sticky.Backends for a Pool.
+type poolBackends struct{ pool *Pool }
 
 // groups is like Pool.groups, but does not allocate. The second one may be nil.
-func (s stickyBackends) groups() [2]*peerGroup { return [...]*peerGroup{s.pool.primary, s.pool.backup} }
+func (s poolBackends) groups() [2]*peerGroup { return [...]*peerGroup{s.pool.primary, s.pool.backup} }
 
 // Of implements sticky.Backends.
-func (s stickyBackends) Of(id ServerID) (b sticky.Backend, ok bool) {
+func (s poolBackends) Of(id ServerID) (b sticky.Backend, ok bool) {
 	for _, g := range s.groups() {
 		if g == nil {
 			break
@@ -54,7 +54,7 @@ func (s stickyBackends) Of(id ServerID) (b sticky.Backend, ok bool) {
 }
 
 // Find implements sticky.Backends. It returns the ID of the address, which a node with another description of the server knows too.
-func (s stickyBackends) Find(b sticky.Backend, isOfOtherUpstream bool) ServerID {
+func (s poolBackends) Find(b sticky.Backend, isOfOtherUpstream bool) ServerID {
 	if b == (sticky.Backend{}) {
 		return 0
 	}
@@ -69,7 +69,7 @@ func (s stickyBackends) Find(b sticky.Backend, isOfOtherUpstream bool) ServerID 
 	return peer.addressID()
 }
 
-func (s stickyBackends) peerOf(b sticky.Backend) (named *Peer) {
+func (s poolBackends) peerOf(b sticky.Backend) (named *Peer) {
 	for _, g := range s.groups() {
 		if g == nil {
 			break
@@ -90,7 +90,7 @@ func (g *peerGroup) takesNewClients() bool {
 }
 
 // FindByIngressNginxKey implements sticky.Backends.
-func (s stickyBackends) FindByIngressNginxKey(key []byte) ServerID {
+func (s poolBackends) FindByIngressNginxKey(key []byte) ServerID {
 	return s.pool.primary.indexByIngressNginxKey(s.pool.sticky.IngressNginxBackend)[string(key)]
 }
 
