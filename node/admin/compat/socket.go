@@ -195,7 +195,12 @@ func (route *socketRoute) accepts(params admin.Params) bool {
 func (SocketClient) RequestIDHeader() string { return headerRequestID }
 
 // Marshal encodes a request body.
-func (SocketClient) Marshal(body any) ([]byte, error) { return Names.Marshal(body) }
+func (SocketClient) Marshal(body any) ([]byte, error) {
+	if edit, ok := body.(servers.ServerEdit); ok && edit.UntilGone { // without the field, the drain would last for good
+		return nil, admin.Errorf(admin.BadRequest, `unknown field "until_gone" in version 1 of the API`)
+	}
+	return Names.Marshal(body)
+}
 
 // Unmarshal decodes a response body into its version 2 document.
 func (SocketClient) Unmarshal(text []byte, into any) error {
