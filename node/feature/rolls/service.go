@@ -126,12 +126,16 @@ func (svc *Service) hasExpired(d *document) bool {
 	return time.Since(d.UpdatedAt) > retention && svc.stateOf(d) != rollreport.Running
 }
 
-// list returns the last roll of each of this node's upstreams that has one, sorted by upstream.
+func (svc *Service) isUpstreamDeleted(key config.UpstreamKey) bool {
+	return svc.balancer.Upstream(key) == nil && svc.cluster.RunsCommittedConfig()
+}
+
+// list returns the last roll of each upstream that has one, sorted by upstream.
 func (svc *Service) list() []rollreport.Progress {
 	list := []rollreport.Progress{}
 	docs := svc.documents()
 	for _, key := range slices.Sorted(maps.Keys(docs)) {
-		if d := docs[key]; svc.balancer.Upstream(key) != nil && !svc.hasExpired(d) {
+		if d := docs[key]; !svc.isUpstreamDeleted(key) && !svc.hasExpired(d) {
 			p := d.Progress()
 			p.State = svc.stateOf(d)
 			list = append(list, p)
@@ -158,8 +162,7 @@ func (svc *Service) deleteUnused(ctx context.Context, docs map[config.UpstreamKe
 	ctx, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
 	for key, d := range docs {
-		lacksUpstream := svc.balancer.Upstream(key) == nil && svc.cluster.RunsCommittedConfig()
-		if svc.stateOf(d) == rollreport.Running || (!lacksUpstream && !svc.hasExpired(d)) {
+		if svc.stateOf(d) == rollreport.Running || (!svc.isUpstreamDeleted(key) && !svc.hasExpired(d)) {
 			continue
 		}
 		current, revision, err := storedRoll(key).Read(svc.store)
