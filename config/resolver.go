@@ -147,7 +147,8 @@ type Query struct {
 	// Provider is the discovery provider to query instead of DNS; it is set if Discovery is set. Resolver is then optional, and
 	// resolves the host names that the provider returns.
 	Provider *DiscoveryProvider
-	// Stored holds the service's servers from an earlier process or another node. They are kept while the provider may be hiding them.
+	// Stored holds the servers from an earlier process or another node. They are kept while a discovery provider may be hiding them, and
+	// a shorter DNS answer is checked over TCP.
 	Stored []Record
 }
 

@@ -32,6 +32,7 @@ type watchCacheEntry struct {
 	refreshAt           time.Time // when to query again
 	consecutiveFailures int       // consecutive failures since the last successful answer
 	err                 error     // the last failure
+	history             answerHistory
 }
 
 // entry returns the entry for k, adding an empty one if there is none.
@@ -122,7 +123,8 @@ func (e *watchCacheEntry) update(a dnsAnswer, err error, valid time.Duration) {
 	if valid > 0 && !a.isEmpty() {
 		a.ttl = valid
 	}
-	*e = watchCacheEntry{answer: a, refreshAt: time.Now().Add(refreshDelay(a.ttl))}
+	*e = watchCacheEntry{answer: a, refreshAt: time.Now().Add(refreshDelay(a.ttl)), history: e.history}
+	e.history.hasAnswer = true
 }
 
 func (a *dnsAnswer) isEmpty() bool { return len(a.addrs) == 0 && len(a.srvTargets) == 0 }
@@ -137,7 +139,14 @@ func (w *watcher) refreshEntry(ctx context.Context, k question, e *watchCacheEnt
 		ctx, cancel = context.WithTimeout(ctx, initialLookupTimeout)
 		defer cancel()
 	}
-	a, err := w.newLookup().resolve(ctx, k.name, k.qtype)
+	if !e.history.hasAnswer && (k.qtype == dns.TypeSRV || w.key.service == "") {
+		e.history.numStored = numStoredRecords(w.query.Stored, k.qtype)
+	}
+	l := w.newLookup()
+	l.exchange = func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+		return w.exchangeWhole(ctx, e, server, q)
+	}
+	a, err := l.resolve(ctx, k.name, k.qtype)
 	e.update(a, err, w.query.Resolver.Valid)
 }
 
@@ -245,7 +254,7 @@ func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
 		errs.add(r.Target, err)
 		for _, qtype := range enabledAddrRecordTypes(w.query.Resolver) {
 			if w.cache[question{name, qtype}].err != nil {
-				unanswered = append(unanswered, AddressQuery{Target: r.Target, IPv6: qtype == dns.TypeAAAA})
+				unanswered = append(unanswered, AddressQuery{Target: r.Target, Port: r.Port, IPv6: qtype == dns.TypeAAAA})
 			}
 		}
 	}
@@ -254,7 +263,11 @@ func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
 	}
 	// nxdomain=keep applies without previous records too: the subscriber may have servers from another node or process.
 	if errs.lookupFailed || w.key.keepRecordsOnNotFound {
-		return WatchUpdate{Records: w.lastUpdate.Records, Err: errs.err(), Failure: TotalFailure}
+		u := WatchUpdate{Records: w.lastUpdate.Records, Err: errs.err(), Failure: TotalFailure, repeatsRecords: true}
+		if srv := w.cache[question{w.key.host, dns.TypeSRV}]; srv != nil && srv.err == nil {
+			u.Unanswered = unanswered
+		}
+		return u
 	}
 	return WatchUpdate{NameNotFound: true, Err: errs.err()}
 }

@@ -37,5 +37,6 @@
 //
 // resolver.go caches and shares lookups for requests. watch.go watches names for upstreams, using cache.go. lookup.go
 // handles retries and timeouts, server.go orders the name servers, and stats.go keeps statistics. answer.go and srv.go
-// parse responses. Of these, only exchange.go uses the network.
+// parse responses. partial.go completes answers that a name server has cut without saying so, and unanswered.go keeps the
+// servers of failed lookups. Of these, only exchange.go uses the network.
 package discovery

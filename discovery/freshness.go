@@ -71,12 +71,14 @@ func (p *watchProgress) noteResponse() {
 // newLookup returns a lookup whose responses count as progress.
 func (w *watcher) newLookup() *lookup {
 	l := w.resolver.newLookup(w.query.Resolver)
-	l.exchange = func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-		m, err := w.resolver.exchange(ctx, server, q)
-		if err == nil {
-			w.progress.noteResponse()
-		}
-		return m, err
-	}
+	l.exchange = w.exchange
 	return l
+}
+
+func (w *watcher) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+	m, err := w.resolver.exchange(ctx, server, q)
+	if err == nil {
+		w.progress.noteResponse()
+	}
+	return m, err
 }

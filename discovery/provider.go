@@ -28,16 +28,13 @@ type WatchUpdate struct {
 	Err error
 	// Failure is how much of the last lookup failed. A nonexistent DNS name is not a failure.
 	Failure FailureExtent
-	// Unanswered lists the DNS queries whose failure is the cause of a PartialFailure. Their addresses in Records are outdated or missing.
+	// Unanswered lists the DNS queries whose failure is the cause of a PartialFailure. Their addresses in Records are outdated or missing;
+	// see KeepUnanswered.
 	Unanswered []AddressQuery
 	// Search describes how the name was found, if it has search domains.
 	Search SearchResult
-}
 
-// AddressQuery is a DNS query for one address family of a watched name or an SRV target.
-type AddressQuery struct {
-	Target string `json:"target,omitempty"` // as in config.Record
-	IPv6   bool   `json:"ipv6,omitempty"`
+	repeatsRecords bool // the lookup has found no address, so Records is that of the previous update
 }
 
 // FailureExtent is how much of a lookup failed. The numeric values are sent to other nodes.
@@ -56,7 +53,7 @@ func (u *WatchUpdate) IsResolved() bool { return len(u.Records) > 0 || u.NameNot
 func (u *WatchUpdate) equal(o *WatchUpdate) bool {
 	hasSameFailure := u.Failure == o.Failure && sameError(u.Err, o.Err) && slices.Equal(u.Unanswered, o.Unanswered)
 	hasSameSearch := u.Search.FoundName == o.Search.FoundName && slices.Equal(u.Search.Skipped, o.Search.Skipped)
-	return hasSameFailure && hasSameSearch && u.hasSameServers(o)
+	return hasSameFailure && hasSameSearch && u.repeatsRecords == o.repeatsRecords && u.hasSameServers(o)
 }
 
 func (u *WatchUpdate) hasSameServers(o *WatchUpdate) bool {

@@ -45,7 +45,7 @@ func TestFreshnessFollowsLookups(t *testing.T) {
 		server := newFakeDNS()
 		server.set("app. A: 10.0.0.1")
 		r := New()
-		r.exchange = server.exchange
+		server.serve(r)
 		resolver := &config.Resolver{Servers: []string{"127.0.0.1:1"}, NoIPv6: true}
 		q := config.Query{Question: config.Question{Host: "app"}, Resolver: resolver, Timeout: time.Minute}
 		defer r.Watch(q, func(WatchUpdate) {})()

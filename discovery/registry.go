@@ -90,6 +90,7 @@ func (r *Registries) Watch(q config.Query, notify func(WatchUpdate)) (stop func(
 	}
 	return r.watches.subscribe(key, notify, func(ctx context.Context, publish func(WatchUpdate)) {
 		w := &registryWatch{query: q, changed: newSignal()}
+		w.unattributed = w.storedEndpoints()
 		w.hosts = hostTable{resolver: hostResolver, query: config.Query{Resolver: q.Resolver, Timeout: q.Timeout}, changed: w.changed}
 		client := r.clients.acquire(ctx, key.provider, func(ctx context.Context) *registryClient {
 			c := newRegistryClient(&key.provider, r.ReadFile, r.dialer(&key.provider))
@@ -146,8 +147,9 @@ type registryWatch struct {
 	query   config.Query
 	changed signal
 
-	hosts      hostTable   // used only by run
-	lastUpdate WatchUpdate // used only by run
+	hosts        hostTable   // used only by run
+	lastUpdate   WatchUpdate // used only by run
+	unattributed []endpoint  // see endpointSet.unattributedEndpoints; used only by run
 
 	mu  sync.Mutex
 	set *endpointSet // the last good set, or nil
@@ -203,6 +205,10 @@ func (w *registryWatch) updateResult() bool {
 	w.mu.Unlock()
 	if set != nil {
 		w.hosts.watch(set.endpoints)
+		w.unattributed = set.unattributedEndpoints(w.unattributed, w.hosts.result)
+		if len(w.unattributed) > 0 {
+			set = &endpointSet{endpoints: slices.Concat(set.endpoints, w.unattributed), warning: set.warning}
+		}
 		update, pending := set.resolve(w.hosts.result, w.query.Discovery.IPFamily)
 		switch {
 		case pending && (len(update.Records) == 0 || !w.lastUpdate.IsResolved()): // do not drop servers that are about to be resolved

@@ -253,3 +253,24 @@ func TestKubernetesInCluster(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestFailingHostNameKeepsStoredServers(t *testing.T) {
+	forBothRegistries(t, "", func(t *testing.T, kind config.ProviderKind) {
+		var s registry.Server
+		named := registry.Endpoint{Addr: netip.MustParseAddrPort("0.0.0.0:80"), Host: "db.test"}
+		s.SetEndpoints(named, endpointAt("10.0.0.9:80"))
+		f := newRegistryFixture(t, kind, &s)
+		f.setFile("db.test", "fail")
+		q := serviceQuery("web")
+		for _, stored := range []string{"10.0.0.1:80", "10.0.0.2:81", "10.0.0.9:80"} {
+			at := netip.MustParseAddrPort(stored)
+			q.Stored = append(q.Stored, config.Record{Addrs: []netip.Addr{at.Addr()}, Port: at.Port(), Weight: 1})
+		}
+		f.watch(q)
+		f.expect(0, "10.0.0.1:80 10.0.0.9:80", "Server failure")
+		s.SetEndpoints(named, endpointAt("10.0.0.8:80"))
+		f.expect(time.Second, "10.0.0.1:80 10.0.0.8:80", "Server failure")
+		f.setFile("db.test", "10.0.0.3")
+		f.expect(systemRefreshInterval, "10.0.0.3:80 10.0.0.8:80", "")
+	})
+}

@@ -27,6 +27,8 @@ type Resolver struct {
 	FoundNames FoundNames
 
 	exchange       func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error)
+	exchangeTCP    func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) // see partial.go
+	tcpSupport     tcpSupport
 	serverSelector nameServerSelector
 	statusZones    statusZones
 	watches        watchTable[watchKey]
@@ -76,6 +78,9 @@ func New() *Resolver {
 		lookupCache:    map[cacheKey]*lookupEntry{},
 	}
 	r.exchange = r.queryServer
+	r.exchangeTCP = func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+		return r.roundTrip(ctx, "tcp", server, q)
+	}
 	return r
 }
 

@@ -57,7 +57,7 @@ func TestFoundNameStaysInFailingDomain(t *testing.T) {
 			server.set("app.staging.test. A: 10.0.0.1", "app.test. A: 10.0.0.2", "app. A: 10.0.0.3")
 			server.set("_http._tcp.app. SRV: 0 1 80 app.staging.test.", "_http._tcp.app.test. SRV: 0 1 80 app.test.")
 			r := New()
-			r.exchange = server.exchange
+			server.serve(r)
 			updates := make(chan WatchUpdate, 10)
 			srvUpdates := make(chan WatchUpdate, 10)
 			q := config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: 30 * time.Second}
@@ -91,7 +91,7 @@ func TestFailedSearchIsNotAMissingName(t *testing.T) {
 		server := newFakeDNS()
 		server.set("app.test. A: SERVFAIL")
 		r := New()
-		r.exchange = server.exchange
+		server.serve(r)
 		conf := &config.Resolver{Servers: []string{"127.0.0.1:1"}, Search: "test", NDots: 1, NoIPv6: true}
 		updates := make(chan WatchUpdate, 10)
 		defer r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Minute}, func(u WatchUpdate) { updates <- u })()

@@ -47,8 +47,13 @@ func sortSRVTargets(list []config.Record) []config.Record {
 	}
 	slices.SortFunc(list, func(a, b config.Record) int { return cmp.Or(byEndpoint(a, b), byPreference(a, b)) })
 	list = slices.CompactFunc(list, func(a, b config.Record) bool { return byEndpoint(a, b) == 0 })
-	slices.SortFunc(list, func(a, b config.Record) int { return cmp.Or(cmp.Compare(a.Priority, b.Priority), byEndpoint(a, b)) })
+	slices.SortFunc(list, compareSRVTargets)
 	return list[:min(len(list), maxSRVTargets)]
+}
+
+// compareSRVTargets orders SRV records by priority, target and port.
+func compareSRVTargets(a, b config.Record) int {
+	return cmp.Or(cmp.Compare(a.Priority, b.Priority), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Port, b.Port))
 }
 
 // question is the name and type of a DNS query.

@@ -38,6 +38,7 @@ func newWatchKey(name string, q config.Query) watchKey {
 
 // watcher periodically resolves one name. Only its own goroutine uses it.
 type watcher struct {
+	lifetime context.Context // done when the watch stops
 	resolver *Resolver
 	key      watchKey
 	query    config.Query
@@ -60,7 +61,7 @@ func (r *Resolver) Watch(q config.Query, notify func(WatchUpdate)) (stop func())
 	}
 	k := newWatchKey(name, q)
 	return r.watches.subscribe(k, notify, func(ctx context.Context, publish func(WatchUpdate)) {
-		w := &watcher{resolver: r, key: k, query: q, cache: watchCache{}, publish: publish}
+		w := &watcher{lifetime: ctx, resolver: r, key: k, query: q, cache: watchCache{}, publish: publish}
 		w.progress = r.progress.acquire(ctx, k, newWatchProgress)
 		w.run(ctx)
 	})

@@ -42,6 +42,14 @@ func (w *fakeDNS) set(changes ...string) {
 	}
 }
 
+// serve makes w answer the queries of r. It refuses TCP.
+func (w *fakeDNS) serve(r *Resolver) {
+	r.exchange = w.exchange
+	r.exchangeTCP = func(context.Context, string, *dns.Msg) (*dns.Msg, error) {
+		return nil, errors.New("connection refused")
+	}
+}
+
 func (w *fakeDNS) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
 	name := q.Question[0].Name
 	qtype := dns.TypeToString[q.Question[0].Qtype]
@@ -195,7 +203,7 @@ func TestWatch(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newFakeDNS()
 				r := New()
-				r.exchange = w.exchange
+				w.serve(r)
 				c.conf.Servers = []string{"ns"}
 				summary := "="
 				for i, s := range c.steps {
@@ -249,7 +257,7 @@ func TestRefreshInterval(t *testing.T) {
 			w.ttl = c.ttl
 			w.set("app. A: " + c.answer)
 			r := New()
-			r.exchange = w.exchange
+			w.serve(r)
 			conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, Valid: c.valid}
 			stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(WatchUpdate) {})
 			time.Sleep(c.within)
@@ -275,7 +283,7 @@ func TestEmptyFamily(t *testing.T) {
 		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1", "app. AAAA: ")
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		stop := r.Watch(config.Query{
 			Question: config.Question{Host: "app"},
 			Resolver: &config.Resolver{Servers: []string{"ns"}},
@@ -298,7 +306,7 @@ func TestAdditionalSectionAvoidsQueries(t *testing.T) {
 		w.set("_http._tcp.app. SRV: 1 1 80 a.; 1 1 80 B.", "b. A: 10.0.0.2")
 		w.extra = "A. 60 IN A 10.0.0.9; a. 60 IN A 10.0.0.1; x. 60 IN A 10.6.6.6; b. 60 IN AAAA ::1"
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		var got string
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, Valid: time.Second}
 		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second},
@@ -325,7 +333,7 @@ func TestManyTargets(t *testing.T) {
 			w.set(fmt.Sprintf("t%04d. A: 10.0.%d.%d", i, i>>8, i&255))
 		}
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		var got []WatchUpdate
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
 		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second},
@@ -350,7 +358,7 @@ func TestUnresponsiveTargets(t *testing.T) {
 		}
 		w.set("t0050. A: 10.0.0.50", "t0099. A: 10.0.0.99")
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		var got WatchUpdate
 		var at time.Duration
 		began := time.Now()
@@ -377,7 +385,7 @@ func TestUnresponsiveFamily(t *testing.T) {
 		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1", "app. AAAA: silence")
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		got := ""
 		stop := r.Watch(config.Query{
 			Question: config.Question{Host: "app"},
@@ -425,7 +433,7 @@ func TestWatchersShareQueries(t *testing.T) {
 		w := newFakeDNS()
 		w.set("app. A: 10.0.0.1")
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
 		var summary [2]string
 		follow := func(i int) func() {
@@ -463,7 +471,7 @@ func TestUnresponsiveServerIsQueriedLast(t *testing.T) {
 		w.set("app. A: 10.0.0.1")
 		w.dead = "ns1"
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		conf := &config.Resolver{Servers: []string{"ns1", "ns2"}, NoIPv6: true, Valid: time.Second}
 		stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: 10 * time.Second}, func(WatchUpdate) {})
 		defer stop()
@@ -492,7 +500,7 @@ func TestCounters(t *testing.T) {
 		w.set("_http._tcp.app. SRV: 1 1 80 a.; 1 1 80 b.; 1 1 80 c.; 1 1 80 d.",
 			"a. A: 10.0.0.1", "b. A: SERVFAIL", "c. A: silence", "d. A: NXDOMAIN")
 		r := New()
-		r.exchange = w.exchange
+		w.serve(r)
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, StatusZone: "z", Valid: time.Hour}
 		stop := r.Watch(config.Query{
 			Question: config.Question{Host: "app", Service: "http"},

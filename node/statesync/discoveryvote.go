@@ -43,7 +43,7 @@ type vote struct {
 }
 
 func (v *vote) abstains(k serverKey) bool {
-	return slices.Contains(v.unanswered, discovery.AddressQuery{Target: k.target, IPv6: k.addr.Addr().Is6()})
+	return slices.Contains(v.unanswered, discovery.AddressQuery{Target: k.target, Port: k.addr.Port(), IPv6: k.addr.Addr().Is6()})
 }
 
 // ballot holds the votes on one query. Nodes whose lookups fail abstain.
@@ -214,7 +214,7 @@ func (b *ballot) candidates(others serverSet) serverSet {
 	return all
 }
 
-func timeOrNow(times map[serverKey]time.Time, k serverKey) time.Time {
+func timeOrNow[K comparable](times map[K]time.Time, k K) time.Time {
 	if t, ok := times[k]; ok {
 		return t
 	}

@@ -25,6 +25,9 @@ type discoveryWatch struct {
 	role        lookupRole
 	stopLookups func()                // nil if this node does not resolve the name
 	localResult discovery.WatchUpdate // this node's latest lookup result; see Syncer.resultOf
+	// appliedRecords is what the balancer has, if hasAppliedRecords is set; see Syncer.recordsInUse.
+	appliedRecords    []config.Record
+	hasAppliedRecords bool
 	// localResultNewerThanRaft means that this node's lookup result is newer than the DNS records committed to Raft. It is
 	// set by the first successful lookup after the node starts using its own results (roleUseLocalResult). Until then,
 	// localResult may hold much older records, retained after a failed lookup.
@@ -103,6 +106,8 @@ func (f *Syncer) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*disco
 			watch.lookupRequestedUntil = old.lookupRequestedUntil
 			watch.unknownDomainWaitEnd = old.unknownDomainWaitEnd
 			watch.flaps = old.flaps
+			watch.appliedRecords = old.appliedRecords
+			watch.hasAppliedRecords = old.hasAppliedRecords
 			result := f.resultOf(old)
 			if old.localResultNewerThanRaft && result.IsResolved() { // with other resolver settings, the lookups start afresh
 				f.inheritedRecords[key] = result.Records
@@ -149,9 +154,7 @@ func (f *Syncer) applyLookupRoles() {
 	begin, end := f.updateRoles()
 	for _, watch := range begin {
 		query := watch.query.Query
-		if query.Provider != nil {
-			query.Stored, _ = f.endpoints.get(dnsQueryOf(watch.query))
-		}
+		query.Stored = f.storedRecords(watch)
 		watch.stopLookups = f.providerOf(&watch.query).Watch(query, func(update discovery.WatchUpdate) { f.onLookupUpdate(watch, update) })
 	}
 	for _, watch := range end {
@@ -222,11 +225,40 @@ func (f *Syncer) applyRecords(watch *discoveryWatch) {
 	if q.DrainsRemoved && f.endpoints != nil {
 		err = f.applyWithRemovedServers(watch)
 	} else if records, ok := f.activeRecords(watch); ok {
-		err = f.Balancer.SetDNSAnswer(q.Upstream, q.Question, records)
+		err = f.setAnswer(watch, records)
 	}
 	if err != nil {
 		f.log.Logf(errorlog.Alert, 0, "cannot update upstream servers from the lookup result for %s: %v", q.Question, err)
 	}
+}
+
+// setAnswer passes the records of a watch to the balancer. f.applyMu must be held.
+func (f *Syncer) setAnswer(watch *discoveryWatch, records []config.Record) error {
+	err := f.Balancer.SetDNSAnswer(watch.query.Upstream, watch.query.Question, records)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	watch.appliedRecords = records
+	watch.hasAppliedRecords = true
+	return err
+}
+
+// recordsInUse returns the records that the balancer has for a watch, or with which it starts. f.mu must be held.
+func (f *Syncer) recordsInUse(watch *discoveryWatch) []config.Record {
+	if watch.hasAppliedRecords {
+		return watch.appliedRecords
+	}
+	records, ok := f.inheritedRecords[dnsQueryOf(watch.query)]
+	if !ok {
+		records, _ = f.committedRecords(&watch.query)
+	}
+	return records
+}
+
+// storedRecords returns config.Query.Stored for the lookups of a watch.
+func (f *Syncer) storedRecords(watch *discoveryWatch) []config.Record {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.recordsInUse(watch)
 }
 
 // Close stops all DNS and service discovery watches.

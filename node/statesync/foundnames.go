@@ -106,12 +106,15 @@ func (f *Syncer) rememberFoundName(watch *discoveryWatch) {
 	f.resolver.FoundNames.Set(search.Key, search.FoundName)
 }
 
-// resultOf returns this node's latest lookup result for a watch. f.mu must be held.
+// resultOf returns this node's latest lookup result for a watch, with the servers in use for the lookups that have failed. f.mu must be held.
 func (f *Syncer) resultOf(watch *discoveryWatch) discovery.WatchUpdate {
 	if f.hasSkippedFoundName(watch) {
 		return discovery.WatchUpdate{Err: watch.localResult.Search.Err, Failure: discovery.TotalFailure}
 	}
-	return watch.localResult
+	if len(watch.localResult.Unanswered) == 0 && watch.localResult.Failure == discovery.NoFailure {
+		return watch.localResult
+	}
+	return watch.localResult.KeepUnanswered(f.recordsInUse(watch))
 }
 
 // hasSkippedFoundName reports whether a result is from a later search domain only because the right one has failed. That happens if

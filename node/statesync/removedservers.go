@@ -67,7 +67,7 @@ func (f *Syncer) applyWithRemovedServers(watch *discoveryWatch) (err error) {
 	_, _, isOwnResult := f.checkLocalResult(watch)
 	records, ok := f.activeRecords(watch)
 	if ok {
-		err = f.Balancer.SetDNSAnswer(q.Upstream, q.Question, records)
+		err = f.setAnswer(watch, records)
 	}
 	active := f.Balancer.RemovedServers(q.Upstream, q.Question)
 	hasChanged := !slices.Equal(list, active)
