@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"sync"
+
+	"github.com/weir-lb/weir/config"
 )
 
 // maxFoundNames limits a FoundNames, since clients may control the names that are looked up.
@@ -16,6 +18,18 @@ type SearchKey string
 func (k cacheKey) searchKey() SearchKey {
 	sum := sha256.Sum256([]byte(k.host + " " + k.search))
 	return SearchKey(hex.EncodeToString(sum[:8]))
+}
+
+// SearchKeyOf returns the key of the name that a watch of q searches for, if it uses search domains.
+func SearchKeyOf(q config.Query) (SearchKey, bool) {
+	name, ok := queryName(q.Question)
+	if !ok || q.Resolver == nil || !q.Discovery.IsZero() {
+		return "", false
+	}
+	if k := newWatchKey(name, q); k.search != "" {
+		return k.searchKey(), true
+	}
+	return "", false
 }
 
 // FoundNames remembers under which absolute name each relative name was last found. A search does not go past that name unless it is
@@ -74,6 +88,25 @@ func (n *FoundNames) Load(saved map[SearchKey]string) {
 			n.put(k, foundName{name: name, lookedUp: e.lookedUp})
 		}
 	}
+}
+
+// Forget removes a name.
+func (n *FoundNames) Forget(k SearchKey) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.byKey, k)
+}
+
+// LookedUp returns the keys of the names that Resolver.Lookup has found in this process.
+func (n *FoundNames) LookedUp() (keys []SearchKey) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for k, e := range n.byKey {
+		if e.lookedUp != "" {
+			keys = append(keys, k)
+		}
+	}
+	return keys
 }
 
 // All returns all names.

@@ -116,7 +116,8 @@ func (f *Syncer) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*disco
 		f.discoveryWatches[key] = watch
 	}
 	maps.DeleteFunc(f.lookupErrors, func(q state.DNSQuery, _ string) bool { return f.discoveryWatches[q] == nil })
-	for key := range before {
+	for key, old := range before {
+		f.noteReleasedKeys(old, f.discoveryWatches[key])
 		if f.discoveryWatches[key] == nil {
 			delete(f.inheritedRecords, key)
 		}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -92,13 +91,6 @@ func (f *Syncer) ComparableConfigHash(id, hash string) string {
 		return hash
 	}
 	return f.ConfigHash()
-}
-
-// hasIncomparableNode reports whether a live node's configuration may differ from this node's without being reported.
-func (f *Syncer) hasIncomparableNode() bool {
-	return f.isClustered() && slices.ContainsFunc(f.cluster.OtherAliveNodes(), func(id string) bool {
-		return !f.publishedHashOf(id).isComparable()
-	})
 }
 
 // handleDirectiveHashes serves rpcDirectiveHashes.

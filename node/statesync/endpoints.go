@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -30,8 +31,6 @@ const (
 	endpointsVersion   = 1
 	// maxEndpointsSize limits a service's stored endpoint list after decompression, in bytes.
 	maxEndpointsSize = 8 << 20
-	// unusedEndpointsTTL is how long the endpoints of a removed server line are kept, in case the change is reverted.
-	unusedEndpointsTTL = 10 * time.Minute
 )
 
 // endpointsDocument is the stored form of a service's endpoints, before compression.
@@ -222,11 +221,27 @@ func (s *endpointStore) reportWriteError(u endpointsUpdate, err error) {
 	}
 }
 
-// forget drops the decoded copy of a document.
-func (s *endpointStore) forget(key string) {
+// retainDecoded drops the decoded copies of all documents but those with the given keys.
+func (s *endpointStore) retainDecoded(keys map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.byKey, key)
+	maps.DeleteFunc(s.byKey, func(key string, _ *storedEndpoints) bool { return !keys[key] })
+}
+
+// listDocuments returns the stored endpoints and removed servers.
+func (s *endpointStore) listDocuments() []store.Entry {
+	return slices.Concat(s.documents.List(endpointsKeyPrefix), s.documents.List(removedServersKeyPrefix))
+}
+
+// deleteDocuments deletes those of listDocuments that have one of the keys. It ignores failures.
+func (s *endpointStore) deleteDocuments(ctx context.Context, keys map[string]bool) {
+	var writes []store.Write
+	for _, e := range s.listDocuments() {
+		if keys[e.Key] {
+			writes = append(writes, store.Write{Key: e.Key, Delete: true}.If(e.Revision))
+		}
+	}
+	s.writeAll(ctx, writes)
 }
 
 // problem returns why the endpoints of a query could not be stored, or "".
@@ -284,50 +299,4 @@ func (f *Syncer) saveEndpoints(ctx context.Context) {
 		case <-retry:
 		}
 	}
-}
-
-// pruneEndpoints deletes the stored endpoints and removed servers that cfg does not use, once the cluster has committed to cfg
-// and all nodes have the same configuration.
-func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, isCommitted func() bool, delay time.Duration) {
-	used := f.watchedDocumentKeys()
-	for _, u := range cfg.Upstreams() {
-		for i := range u.Servers {
-			if s := &u.Servers[i]; !s.Discovery.IsZero() {
-				used[endpointsKey(state.DNSQuery{Upstream: u.Key(), Question: s.Question()})] = true
-			}
-		}
-	}
-	s := f.endpoints
-	stored := slices.Concat(s.documents.List(endpointsKeyPrefix), s.documents.List(removedServersKeyPrefix))
-	unused := slices.DeleteFunc(stored, func(e store.Entry) bool { return used[e.Key] })
-	for len(unused) > 0 && tick.Sleep(ctx, delay) {
-		if !isCommitted() || len(f.ConfigDiffs()) > 0 || f.hasIncomparableNode() {
-			continue
-		}
-		var writes []store.Write
-		for _, e := range unused {
-			s.forget(e.Key)
-			if revision := s.revision(e.Key); revision != 0 {
-				writes = append(writes, store.Write{Key: e.Key, Delete: true, IfRevision: &revision})
-			}
-		}
-		errs := s.writeAll(ctx, writes)
-		unused = slices.DeleteFunc(unused, func(e store.Entry) bool { return errs[e.Key] == nil })
-	}
-}
-
-// watchedDocumentKeys returns the keys of the documents that the watches use, including those of servers added at run time.
-func (f *Syncer) watchedDocumentKeys() map[string]bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	keys := map[string]bool{}
-	for q, watch := range f.discoveryWatches {
-		if f.storesEndpoints(&watch.query) {
-			keys[endpointsKey(q)] = true
-		}
-		if watch.query.DrainsRemoved {
-			keys[removedServersDocumentOf(q).Key] = true
-		}
-	}
-	return keys
 }

@@ -78,28 +78,6 @@ func TestNewerEndpointsAreLeftUntouched(t *testing.T) {
 	}
 }
 
-func TestUnusedEndpointsAreDeleted(t *testing.T) {
-	t.Parallel()
-	f := New(discovery.New(), nil)
-	f.endpoints = newTestEndpointStore(t)
-	for _, name := range []string{"old", "web"} {
-		putEndpoints(t, f.endpoints, serviceQuery(name), nil)
-	}
-	cfg := parseAt(t, "/weir.conf", "discovery consul { address http://127.0.0.1:1; } http { upstream app { zone app; server web discovery=consul; } }")
-	checks := 0
-	isCommitted := func() bool {
-		checks++
-		if list := f.endpoints.documents.List(endpointsKeyPrefix); len(list) != 2 {
-			t.Errorf("endpoints were deleted before the configuration was committed: %v", list)
-		}
-		return checks == 3
-	}
-	f.pruneEndpoints(t.Context(), cfg, isCommitted, 0)
-	if list := f.endpoints.documents.List(endpointsKeyPrefix); len(list) != 1 || list[0].Key != endpointsKey(serviceQuery("web")) {
-		t.Error(list)
-	}
-}
-
 // A node that joins late gets the endpoints from the cluster. Without a quorum it follows its own registry.
 func TestEndpointsOnLateAndIsolatedNode(t *testing.T) {
 	t.Parallel()
@@ -201,8 +179,11 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 			if stored := len(f.endpoints.documents.List(endpointsKeyPrefix)); stored != services || raft.State().Index() > 2 {
 				t.Errorf("clustered %v: %d services stored with %d writes", clustered, stored, raft.State().Index())
 			}
-			f.replaceWatches(nil)
-			f.pruneEndpoints(t.Context(), &config.Config{}, func() bool { return true }, 0)
+			keys := map[string]bool{}
+			for q := range f.discoveryWatches {
+				keys[endpointsKey(q)] = true
+			}
+			f.endpoints.deleteDocuments(t.Context(), keys)
 			if raft.State().HasDocuments() || raft.State().Index() > 4 {
 				t.Errorf("clustered %v: documents left: %v, %d writes", clustered, raft.State().HasDocuments(), raft.State().Index())
 			}

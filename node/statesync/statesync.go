@@ -6,6 +6,7 @@
 //	discovered servers        Raft              discoverywatch.go, discoverycoordinator.go, discoveryproposal.go, endpoints.go
 //	servers of drain_removed  Raft              removedservers.go
 //	search domains of names   Raft              foundnames.go
+//	use of stored answers     RPC               discoveryuse.go, discoverycleanup.go
 //	endpoints of Ingresses    nothing           localdiscovery.go
 //	failed lookups            gossip            discoveryfailure.go
 //	reachable upstreams       gossip            service.go and package reach
@@ -99,6 +100,7 @@ type Syncer struct {
 	discoveryWatches map[state.DNSQuery]*discoveryWatch
 	lookupErrors     map[state.DNSQuery]string          // last lookup error logged for each DNS name
 	inheritedRecords map[state.DNSQuery][]config.Record // see discoveryhandover.go
+	keyUse           keyUse
 }
 
 // New returns a Syncer. Until Attach connects it to a cluster, it only resolves DNS names.
@@ -110,6 +112,7 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 		removalStates:         map[state.DNSQuery]*removalState{},
 		removedServersChanged: make(chan struct{}, 1),
 		inheritedRecords:      map[state.DNSQuery][]config.Record{},
+		keyUse:                keyUse{releasedAt: map[string]time.Time{}},
 		configDrift: configDrift{
 			publishedByNode:        map[string]publishedHash{},
 			diffsByNode:            map[string]string{},
@@ -164,6 +167,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 		wakeup: make(chan struct{}, 1), disagreements: map[state.DNSQuery]string{}, leaderlessTimeout: leaderlessTimeout, handoverTimeout: handoverTimeout,
 	}
 	c.HandleMembersOnly(rpcLookupResult, f.handleLookupResult)
+	c.HandleMembersOnly(rpcDiscoveryUse, f.handleDiscoveryUse)
 	c.Handle(rpcFindSession, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 		// Also serve a node that is still joining: it already has clients and receives sticky sessions by gossip.
 		if !c.IsMember(from) && !c.IsJoining(from.ID) {
@@ -260,7 +264,7 @@ func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	ctx, cancel := context.WithCancel(f.cluster.Context())
 	f.cancelStateFileImport = cancel
 	f.cluster.Go("state file import", func() { f.importStateFiles(ctx, cfg) })
-	f.cluster.Go("endpoint cleanup", func() { f.pruneEndpoints(ctx, cfg, f.cluster.RunsCommittedConfig, unusedEndpointsTTL) })
+	f.startDiscoveryCleanup(cfg.Shared != nil)
 	f.cluster.Go("found name storage", func() { f.saveFoundNames(ctx) })
 	upstreams := cfg.Upstreams()
 	drainsRemoved := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 })

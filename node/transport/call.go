@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"strings"
 	"time"
 )
 
@@ -32,6 +33,12 @@ func (e *CallError) Error() string { return fmt.Sprintf("RPC %q to %s: %v", e.Me
 
 // Unwrap returns the cause.
 func (e *CallError) Unwrap() error { return e.Err }
+
+// IsUnknownMethod reports whether an RPC failed because the other node lacks its method. Only the text tells that from other refusals.
+func IsUnknownMethod(err error) bool {
+	refusal, ok := errors.AsType[*HandlerError](err)
+	return ok && strings.Contains(refusal.Text, "this version of weir")
+}
 
 // HandlerError is the error message that the remote handler returned.
 type HandlerError struct{ Text string }

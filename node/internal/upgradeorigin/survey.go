@@ -3,7 +3,6 @@ package upgradeorigin
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
@@ -38,24 +37,18 @@ func (s *Service) survey(ctx context.Context) (votes []origin, isComplete bool) 
 // askOrigin returns the origin of another node, or its release if that precedes 0.3.0.
 func (s *Service) askOrigin(ctx context.Context, id string) (origin, error) {
 	text, err := s.cluster.Call(ctx, id, rpcOrigin, nil)
-	if !isUnknownMethod(err) {
+	if !transport.IsUnknownMethod(err) {
 		return origin(text), err
 	}
 	_, err = s.cluster.Call(ctx, id, rpcSince020, nil)
 	_, wasRejected := errors.AsType[*transport.HandlerError](err)
 	switch {
-	case isUnknownMethod(err):
+	case transport.IsUnknownMethod(err):
 		return origin010, nil
 	case err == nil || wasRejected:
 		return origin020, nil
 	}
 	return "", err
-}
-
-// isUnknownMethod reports whether an RPC failed because the other node lacks its method. Only the text tells that from other refusals.
-func isUnknownMethod(err error) bool {
-	refusal, ok := errors.AsType[*transport.HandlerError](err)
-	return ok && strings.Contains(refusal.Text, "this version of weir")
 }
 
 // elect returns the most frequent origin among votes, or "" if there is none. In a tie it prefers stored, then own, then the newest.

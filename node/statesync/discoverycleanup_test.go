@@ -1,0 +1,138 @@
+package statesync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/internal/testing/registry"
+	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/cluster"
+)
+
+// reload activates a configuration.
+func (s *testCluster) reload(t *testing.T, n *testNode, conf string) {
+	t.Helper()
+	cfg := parseAt(t, s.dir+"/weir.conf", conf)
+	prepared, err := n.syncer.Balancer.Prepare(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	prepared.Start()
+	n.conf = conf
+	n.syncer.SetDNSWatches(n.syncer.Balancer.DNSQueries())
+	n.syncer.ApplyConfig(cfg)
+}
+
+// storedKinds returns the sorted keys of the stored items, each up to its first space. Found names lack their hash.
+func (l *testNode) storedKinds() string {
+	var kinds []string
+	for key := range maps.Keys(l.syncer.storedKeys()) {
+		kind, _, _ := strings.Cut(key, " ")
+		if strings.HasPrefix(key, foundNameKeyPrefix) {
+			kind = foundNameKeyPrefix
+		}
+		kinds = append(kinds, kind)
+	}
+	slices.Sort(kinds)
+	return strings.Join(kinds, " ")
+}
+
+func (l *testNode) expectStored(t *testing.T, after time.Duration, want string) {
+	t.Helper()
+	time.Sleep(after) // simulated
+	if got := l.storedKinds(); got != want {
+		t.Fatalf("stored: %q, want %q", got, want)
+	}
+}
+
+func TestUnusedItemsLeaveDespiteReloads(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		ns.SetHost("app.example", 60, subnet+"11")
+		ns.SetHost("old.example", 1, subnet+"11")
+		var consul registry.Server
+		consul.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("10.0.0.11:1")})
+		provider := "discovery consul { address " + serveHTTP(t, s.network.AddMachine(), &consul) + "; }"
+		kept := "resolver " + ns.Addr + " ipv6=off search=example; upstream app { zone app; server app resolve; }"
+		removed := "upstream old { zone old; server old resolve; drain_removed 1h; } upstream web { zone web; server web discovery=consul; }"
+		n := s.startNode(t, 1, s.conf(1, 1, kept+removed)+provider)
+		const all = "answer/app answer/old discovery/web found-name/ found-name/ removed-servers/old"
+		n.expectStored(t, unusedAnswerTTL, all)
+		for range 5 {
+			s.reload(t, n, s.conf(1, 1, kept)+provider)
+			n.expectStored(t, unusedAnswerTTL/5-time.Second, all)
+		}
+		n.expectStored(t, 3*cleanupInterval, "answer/app found-name/")
+		if names := n.syncer.resolver.FoundNames.All(); len(names) != 1 || len(n.syncer.endpoints.byKey) > 0 {
+			t.Errorf("in memory: %v, %v", names, n.syncer.endpoints.byKey)
+		}
+
+		ns.FailAll()
+		s.reload(t, n, s.conf(1, 1, kept+removed)+provider)
+		time.Sleep(time.Second) // simulated
+		if peers := n.syncer.Balancer.PeersOf("old"); len(peers) > 0 {
+			t.Errorf("the upstream has returned with %v", peers[0].Addr)
+		}
+	})
+}
+
+func TestStandaloneNodeDropsUnusedEndpoints(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		ns.SetHost("app.example", 300, subnet+"11")
+		n := s.startNode(t, 1, s.standaloneConf(ns, "ipv6=off nxdomain=keep", "app.example resolve"))
+		n.expectStored(t, time.Second, "discovery/app")
+		n.stop()
+		n = s.startNode(t, 1, s.standaloneConf(ns, "", subnet+"11"))
+		n.expectStored(t, unusedAnswerTTL-time.Second, "discovery/app")
+		n.expectStored(t, 2*cleanupInterval, "")
+	})
+}
+
+func lackDiscoveryUse(c *cluster.Cluster) {
+	c.HandleMembersOnly(rpcDiscoveryUse, func(context.Context, []byte) ([]byte, error) {
+		return nil, errors.New("not supported by this version of weir")
+	})
+}
+
+func TestAnswerStaysWhileOneNodeMayUseIt(t *testing.T) {
+	t.Parallel()
+	testtier.Slow(t)
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		ns.SetHost("app.example", 300, subnet+"11")
+		resolver := "resolver " + ns.Addr + " ipv6=off;"
+		const app = "upstream app { zone app; server app.example resolve; }"
+		const other = "upstream other { zone other; server app.example resolve; }"
+		const static = "upstream app { server " + subnet + "11; }"
+		nodes := s.startThreeNodes(t, resolver+app+other)
+		nodes[1].expectStored(t, 5*time.Second, "answer/app answer/other")
+		s.reload(t, nodes[1], s.conf(1, 3, resolver+static))
+		s.reload(t, nodes[2], s.conf(2, 3, resolver+static+other))
+		nodes[3].stop()
+		ns.FailAll()
+		nodes[1].expectStored(t, unusedAnswerTTL+2*cleanupInterval, "answer/app answer/other")
+		if names := nodes[1].syncer.NodesWithoutServiceAsWritten(t.Context()); names != nil {
+			t.Errorf("older nodes: %s", names)
+		}
+
+		s.beforeOpen = lackDiscoveryUse
+		nodes[3] = s.startNode(t, 3, nodes[3].conf)
+		nodes[3].awaitPeers(t, "11")
+		nodes[1].expectStored(t, (followerCleanupRounds+1)*cleanupInterval, "answer/app answer/other")
+		if names := nodes[1].syncer.NodesWithoutServiceAsWritten(t.Context()); fmt.Sprint(names) != "[n3]" {
+			t.Errorf("older nodes: %s", names)
+		}
+		s.reload(t, nodes[3], s.conf(3, 3, resolver+static))
+		eventually(t, "only the answer that n2 uses", func() bool { return nodes[1].storedKinds() == "answer/other" })
+	})
+}

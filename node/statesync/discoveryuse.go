@@ -1,0 +1,198 @@
+package statesync
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/discovery"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
+)
+
+const (
+	// rpcDiscoveryUse is the RPC method that asks a node which of some stored items it uses; see discoverycleanup.go.
+	rpcDiscoveryUse = "discovery-use"
+	// maxAbsence is how long items are kept for a node that cannot tell whether it uses them.
+	maxAbsence = 24 * time.Hour
+)
+
+// useRequest is the request of rpcDiscoveryUse.
+type useRequest struct {
+	Keys []string `json:"keys"`
+}
+
+// useResponse is the response to rpcDiscoveryUse.
+type useResponse struct {
+	Used []string `json:"used,omitempty"`
+	// IsIncomplete means that the node cannot load the configuration that it should run, which may use more.
+	IsIncomplete bool `json:"incomplete,omitempty"`
+}
+
+// keyUse records when this process last used the stored items. Syncer.mu guards it.
+type keyUse struct {
+	done                <-chan struct{} // ends the running runDiscoveryCleanup
+	trackedSince        time.Time       // zero until there is a configuration
+	releasedAt          map[string]time.Time
+	followsSharedConfig bool
+}
+
+// isTooYoung reports whether an earlier process may have used any item within unusedAnswerTTL.
+func (u *keyUse) isTooYoung() bool {
+	return u.trackedSince.IsZero() || time.Since(u.trackedSince) < unusedAnswerTTL
+}
+
+// keysOf returns the keys of the items that may be stored for a query.
+func (f *Syncer) keysOf(q *lb.DNSQuery) (keys []string) {
+	key := dnsQueryOf(*q)
+	if f.storesEndpoints(q) {
+		keys = append(keys, endpointsKey(key))
+	} else if f.discoveryCoordinator != nil {
+		keys = append(keys, answerKey(key))
+	}
+	if q.DrainsRemoved {
+		keys = append(keys, removedServersDocumentOf(key).Key)
+	}
+	if k, ok := discovery.SearchKeyOf(q.Query); ok {
+		keys = append(keys, foundNameKey(k))
+	}
+	return keys
+}
+
+// noteReleasedKeys records that a watch ends. next is its replacement, or nil. f.mu must be held.
+func (f *Syncer) noteReleasedKeys(old, next *discoveryWatch) {
+	if next != nil && next.query.Resolver == old.query.Resolver && next.query.DrainsRemoved == old.query.DrainsRemoved {
+		return
+	}
+	for _, key := range f.keysOf(&old.query) {
+		f.keyUse.releasedAt[key] = time.Now()
+	}
+}
+
+// usedKeys returns the keys that this process has used within unusedAnswerTTL.
+func (f *Syncer) usedKeys() map[string]bool {
+	used := map[string]bool{}
+	for _, k := range f.resolver.FoundNames.LookedUp() {
+		used[foundNameKey(k)] = true
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, watch := range f.discoveryWatches {
+		for _, key := range f.keysOf(&watch.query) {
+			used[key] = true
+		}
+	}
+	for key, at := range f.keyUse.releasedAt {
+		if time.Since(at) < unusedAnswerTTL {
+			used[key] = true
+		}
+	}
+	return used
+}
+
+func (f *Syncer) keyUseFlags() (isTooYoung, followsSharedConfig bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.keyUse.isTooYoung(), f.keyUse.followsSharedConfig
+}
+
+// handleDiscoveryUse serves rpcDiscoveryUse.
+func (f *Syncer) handleDiscoveryUse(_ context.Context, body []byte) ([]byte, error) {
+	var request useRequest
+	if err := json.Unmarshal(body, &request); err != nil {
+		return nil, fmt.Errorf("decode discovery use request: %w", err)
+	}
+	response := useResponse{Used: request.Keys, IsIncomplete: f.cluster.LacksCurrentVersion()}
+	if isTooYoung, _ := f.keyUseFlags(); !isTooYoung {
+		used := f.usedKeys()
+		response.Used = slices.DeleteFunc(request.Keys, func(key string) bool { return !used[key] })
+	}
+	return json.Marshal(response)
+}
+
+// askForUse sends rpcDiscoveryUse to nodes.
+func (f *Syncer) askForUse(ctx context.Context, ids, keys []string) []cluster.Response[useResponse] {
+	body, _ := json.Marshal(useRequest{Keys: keys}) // strings can always be encoded
+	return cluster.QueryAllWithin(ctx, cluster.RPCTimeout, ids, func(ctx context.Context, id string) (response useResponse, err error) {
+		text, err := f.cluster.Call(ctx, id, rpcDiscoveryUse, body)
+		if err == nil {
+			err = json.Unmarshal(text, &response)
+		}
+		return response, err
+	})
+}
+
+// NodesWithoutServiceAsWritten returns the names of the live nodes whose version finds no servers for "service=.", and would remove
+// those that the others find. Those are the versions without rpcDiscoveryUse.
+func (f *Syncer) NodesWithoutServiceAsWritten(ctx context.Context) (names []string) {
+	if !f.isClustered() {
+		return nil
+	}
+	ids := f.cluster.OtherAliveNodes()
+	for i, response := range f.askForUse(ctx, ids, nil) {
+		if transport.IsUnknownMethod(response.Err) {
+			names = append(names, f.cluster.NodeName(ids[i]))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// useSurvey finds out which keys the other nodes use. Only runDiscoveryCleanup uses it.
+type useSurvey struct {
+	*Syncer
+	absentSince map[string]time.Time // by the ID of each member that is not alive
+}
+
+func (s *useSurvey) noteAbsences() {
+	if !s.isClustered() {
+		return
+	}
+	alive := s.aliveNodeIDs()
+	absentSince := map[string]time.Time{}
+	s.cluster.State().EachNode(func(id state.NodeID, n state.Node) {
+		if !n.Removed && !slices.Contains(alive, string(id)) {
+			absentSince[string(id)] = timeOrNow(s.absentSince, string(id))
+		}
+	})
+	s.absentSince = absentSince
+}
+
+// unusedByAll returns those of cleanupCandidates that no other node uses.
+func (s *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool) []string {
+	if len(candidates) == 0 || !s.isClustered() {
+		return slices.Collect(maps.Keys(candidates))
+	}
+	isIncomplete := false
+	for id, since := range s.absentSince {
+		isIncomplete = isIncomplete || (time.Since(since) < maxAbsence && !s.hasSameConfig(id))
+	}
+	ids := slices.DeleteFunc(s.aliveNodeIDs(), func(id string) bool { return id == s.selfID })
+	for i, response := range s.askForUse(ctx, ids, slices.Collect(maps.Keys(candidates))) {
+		isLikeThisNode := transport.IsUnknownMethod(response.Err) && s.hasSameConfig(ids[i])
+		if response.Err != nil && !isLikeThisNode {
+			return nil
+		}
+		isIncomplete = isIncomplete || response.Value.IsIncomplete
+		for _, key := range response.Value.Used {
+			delete(candidates, key)
+		}
+	}
+	if isIncomplete { // such a node may use anything, except what has left the shared configuration
+		_, followsSharedConfig := s.keyUseFlags()
+		maps.DeleteFunc(candidates, func(_ string, wasUsed bool) bool { return !wasUsed || !followsSharedConfig })
+	}
+	return slices.Collect(maps.Keys(candidates))
+}
+
+// hasSameConfig reports whether the last configuration that a node has published is the active one of this node.
+func (f *Syncer) hasSameConfig(id string) bool {
+	c := f.newConfigComparison(id)
+	return c.other.isComparable() && bytes.Equal(c.ownRecord, c.other.value)
+}
