@@ -161,13 +161,15 @@ type Record struct {
 	Weight   uint16       `json:"weight,omitempty"`
 	Addrs    []netip.Addr `json:"addrs,omitempty"`
 
-	// Locality and Terminating come only from discovery providers, never from DNS. Raft commands must not carry them.
+	// Locality, Terminating and OtherAddr come only from discovery providers, never from DNS. Raft commands must not carry them.
 	Locality    string `json:"-"`
 	Terminating bool   `json:"-"` // the endpoint is shutting down and accepts only existing sticky sessions
+	// OtherAddr is the address in the other IP family of a dual-stack pod or instance, which has a Record of its own.
+	OtherAddr netip.Addr `json:"-"`
 }
 
 // Equal reports whether r and o are equal.
 func (r Record) Equal(o Record) bool {
 	return r.Target == o.Target && r.Port == o.Port && r.Priority == o.Priority && r.Weight == o.Weight && slices.Equal(r.Addrs, o.Addrs) &&
-		r.Locality == o.Locality && r.Terminating == o.Terminating
+		r.Locality == o.Locality && r.Terminating == o.Terminating && r.OtherAddr == o.OtherAddr
 }

@@ -17,6 +17,7 @@ type endpoint struct {
 	locality    string
 	terminating bool
 	node        string // the Consul node, if the token could read it
+	pod         string // the Kubernetes pod, with ip_family=both
 }
 
 // hasHostName reports whether the endpoint's address must be resolved.
@@ -38,6 +39,7 @@ type endpointSet struct {
 func (s *endpointSet) resolve(lookup func(host string) *WatchUpdate, family string) (u WatchUpdate, pending bool) {
 	u.Err = s.warning
 	var lookupErr error
+	recordsByInstance := map[endpoint][]int{}
 	for _, e := range s.endpoints {
 		addr, _ := netip.ParseAddr(e.host) // add rejects the zero address
 		addrs := []netip.Addr{addr}
@@ -59,11 +61,21 @@ func (s *endpointSet) resolve(lookup func(host string) *WatchUpdate, family stri
 				addrs = append(addrs, r.Addrs...)
 			}
 		}
+		first := len(u.Records)
 		for _, addr := range addrs {
 			u.Err = cmp.Or(u.Err, u.addRecord(e, addr.Unmap(), family))
 		}
+		for i := first; i < len(u.Records) && (e.pod != "" || len(addrs) > 1); i++ {
+			instance := endpoint{host: cmp.Or(e.pod, e.host), port: e.port}
+			recordsByInstance[instance] = append(recordsByInstance[instance], i)
+		}
 		if len(u.Records) > maxEndpointSliceEntries {
 			break
+		}
+	}
+	for _, indexes := range recordsByInstance {
+		if len(indexes) == 2 {
+			pairIfDualStack(&u.Records[indexes[0]], &u.Records[indexes[1]])
 		}
 	}
 	tooMany := len(u.Records) > maxEndpointSliceEntries
@@ -78,6 +90,14 @@ func (s *endpointSet) resolve(lookup func(host string) *WatchUpdate, family stri
 	}
 	u.NameNotFound = len(u.Records) == 0
 	return u, pending
+}
+
+// pairIfDualStack links the only two records of a pod or instance, if they are of different IP families.
+func pairIfDualStack(a, b *config.Record) {
+	if a.Addrs[0].Is4() != b.Addrs[0].Is4() {
+		a.OtherAddr = b.Addrs[0]
+		b.OtherAddr = a.Addrs[0]
+	}
 }
 
 // addRecord adds one address of an endpoint, unless it is of another family. It returns an error if the address is not usable as
@@ -111,7 +131,7 @@ func normalizeRecords(records []config.Record) []config.Record {
 		}
 		switch { // Among endpoints with the same address only the first is kept, so sort terminating pods last: a new pod may reuse the address.
 		case a.Terminating == b.Terminating:
-			return cmp.Or(cmp.Compare(b.Weight, a.Weight), cmp.Compare(b.Locality, a.Locality))
+			return cmp.Or(cmp.Compare(b.Weight, a.Weight), cmp.Compare(b.Locality, a.Locality), b.OtherAddr.Compare(a.OtherAddr))
 		case a.Terminating:
 			return 1
 		}

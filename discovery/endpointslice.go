@@ -172,7 +172,12 @@ func (c *endpointSliceCache) endpoints(service string, selector config.ServiceSe
 			case err != nil:
 				set.err = cmp.Or(set.err, err)
 			default:
+				var pod string
+				if selector.IPFamily == config.BothIPFamilies {
+					pod = string(e.TargetRef.Name)
+				}
 				set.endpoints = append(set.endpoints, endpoint{
+					pod:         pod,
 					host:        string(e.Addresses[0]),
 					port:        port,
 					weight:      1,

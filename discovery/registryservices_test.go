@@ -274,3 +274,30 @@ func TestFailingHostNameKeepsStoredServers(t *testing.T) {
 		f.expect(systemRefreshInterval, "10.0.0.3:80 10.0.0.8:80", "")
 	})
 }
+
+func TestDualStackInstanceIsPaired(t *testing.T) {
+	forBothRegistries(t, "", func(t *testing.T, kind config.ProviderKind) {
+		var s registry.Server
+		named := func(host string) registry.Endpoint {
+			return registry.Endpoint{Addr: netip.MustParseAddrPort("0.0.0.0:80"), Host: host}
+		}
+		s.SetEndpoints(named("dual.test"), named("pool.test"))
+		if kind == config.Kubernetes {
+			s.SetEndpoints(instanceOn("dual", "10.0.0.1:80"), instanceOn("dual", "[fd00::1]:80"), instanceOn("single", "[fd00::2]:80"))
+		}
+		f := newRegistryFixture(t, kind, &s)
+		f.setFile("dual.test", "10.0.0.1 fd00::1")
+		f.setFile("pool.test", "10.0.0.2 10.0.0.3 fd00::2")
+		f.watch(config.Query{Question: config.Question{Host: "web", Discovery: config.ServiceSelector{IPFamily: config.BothIPFamilies}}})
+		updates, _ := f.after(0)
+		var pairs []string
+		for _, r := range updates[len(updates)-1].Records {
+			if r.OtherAddr.IsValid() {
+				pairs = append(pairs, fmt.Sprint(r.Addrs[0], "+", r.OtherAddr))
+			}
+		}
+		if got := strings.Join(pairs, " "); got != "10.0.0.1+fd00::1 fd00::1+10.0.0.1" {
+			t.Errorf("pairs: %s", got)
+		}
+	})
+}

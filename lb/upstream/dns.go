@@ -62,6 +62,7 @@ func (s *Server) expandEndpoints(upstream config.UpstreamKey, records []config.R
 			endpoint.Addrs = []Addr{addr}
 			endpoint.Locality = cmp.Or(s.Locality, r.Locality)
 			endpoint.Terminating = r.Terminating
+			endpoint.otherAddr = r.OtherAddr
 			out = append(out, endpoint)
 		}
 	}

@@ -21,7 +21,8 @@ type RemovedServer struct {
 	Addr      netip.AddrPort `json:"addr"`             // the port is 0 if the server line supplies it
 	Backup    bool           `json:"backup,omitempty"` // another SRV record had a lower priority value
 	Locality  string         `json:"locality,omitempty"`
-	RemovedAt int64          `json:"removed_at"` // in Unix milliseconds, because other nodes and processes share it
+	OtherAddr netip.Addr     `json:"other_addr,omitzero"` // as in config.Record
+	RemovedAt int64          `json:"removed_at"`          // in Unix milliseconds, because other nodes and processes share it
 }
 
 func (r *RemovedServer) deadline(period time.Duration) time.Time {
@@ -43,6 +44,7 @@ func (s *poolInputs) removedAfter(q config.Question, answer []config.Record) []R
 				Addr:      netip.AddrPortFrom(addr, r.Port),
 				Backup:    r.Priority != before[0].Priority,
 				Locality:  r.Locality,
+				OtherAddr: r.OtherAddr,
 				RemovedAt: now.UnixMilli(),
 			})
 		}
@@ -89,7 +91,7 @@ func (s *poolInputs) appendRemoved(out []Server, line *Server) []Server {
 		if r.Backup && !line.usesLaterPriorities(s.cfg.Method.AllowsBackup()) {
 			continue // the record never was a server
 		}
-		record := config.Record{Target: r.Target, Port: r.Addr.Port(), Addrs: []netip.Addr{r.Addr.Addr()}, Locality: r.Locality}
+		record := config.Record{Target: r.Target, Port: r.Addr.Port(), Addrs: []netip.Addr{r.Addr.Addr()}, Locality: r.Locality, OtherAddr: r.OtherAddr}
 		server := line.expandDNSRecords(s.cfg.Key, []config.Record{record}, false)[0]
 		server.Backup = line.Backup || r.Backup
 		server.Terminating = true

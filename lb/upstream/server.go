@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 
 	"github.com/weir-lb/weir/config"
@@ -27,6 +28,9 @@ type Server struct {
 	Locality    string
 	Priorities  string // the parameter "priorities"
 	Terminating bool   // the discovery provider reports that the server is shutting down
+
+	// otherAddr is config.Record.OtherAddr. The two addresses stay separate servers, because their IDs and hash rings depend on that.
+	otherAddr netip.Addr
 
 	priority      int32 // see priority.go
 	idHasAddress  bool  // an SRV target's ServerID depends on its address even if it has only one
@@ -99,7 +103,8 @@ func (s *Server) LineID(upstream config.UpstreamKey) ServerID {
 func (s *Server) equal(o *Server) bool {
 	return s.ID == o.ID && s.Name == o.Name && slices.Equal(s.Addrs, o.Addrs) && s.DNSQuery == o.DNSQuery &&
 		s.Port == o.Port && s.ParentLineID == o.ParentLineID && s.ServerParams == o.ServerParams && s.Priorities == o.Priorities && s.priority == o.priority &&
-		s.Locality == o.Locality && s.Terminating == o.Terminating && s.idHasAddress == o.idHasAddress && s.drainDeadline == o.drainDeadline
+		s.Locality == o.Locality && s.Terminating == o.Terminating && s.otherAddr == o.otherAddr &&
+		s.idHasAddress == o.idHasAddress && s.drainDeadline == o.drainDeadline
 }
 
 func (s *Server) isValidFor(m *config.BalancingMethod) bool {

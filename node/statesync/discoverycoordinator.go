@@ -339,7 +339,7 @@ func sortedRecords(list []config.Record) []string {
 	for _, r := range list {
 		addrs := slices.Clone(r.Addrs)
 		slices.SortFunc(addrs, netip.Addr.Compare)
-		lines = append(lines, fmt.Sprint(r.Target, r.Port, r.Priority, r.Weight, slices.Compact(addrs), r.Locality, r.Terminating))
+		lines = append(lines, fmt.Sprint(r.Target, r.Port, r.Priority, r.Weight, slices.Compact(addrs), r.Locality, r.Terminating, r.OtherAddr))
 	}
 	slices.Sort(lines)
 	return slices.Compact(lines)

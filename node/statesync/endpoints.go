@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -43,8 +44,9 @@ type endpointsDocument struct {
 // omits.
 type endpoint struct {
 	config.Record
-	Locality    string `json:"locality,omitempty"`
-	Terminating bool   `json:"terminating,omitempty"`
+	Locality    string     `json:"locality,omitempty"`
+	Terminating bool       `json:"terminating,omitempty"`
+	OtherAddr   netip.Addr `json:"other_addr,omitzero"`
 }
 
 // gzipWriters holds compressors, each of which takes a megabyte to create.
@@ -56,7 +58,7 @@ var gzipWriters = sync.Pool{New: func() any {
 func encodeEndpoints(records []config.Record) []byte {
 	doc := endpointsDocument{Version: endpointsVersion}
 	for _, r := range records {
-		doc.Records = append(doc.Records, endpoint{r, r.Locality, r.Terminating})
+		doc.Records = append(doc.Records, endpoint{r, r.Locality, r.Terminating, r.OtherAddr})
 	}
 	var b bytes.Buffer
 	z := gzipWriters.Get().(*gzip.Writer)
@@ -83,6 +85,7 @@ func decodeEndpoints(data []byte) ([]config.Record, error) {
 	for _, e := range doc.Records {
 		e.Record.Locality = e.Locality
 		e.Record.Terminating = e.Terminating
+		e.Record.OtherAddr = e.OtherAddr
 		records = append(records, e.Record)
 	}
 	return records, nil

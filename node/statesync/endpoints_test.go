@@ -59,6 +59,16 @@ func TestLargestServiceFits(t *testing.T) {
 	}
 }
 
+func TestOtherAddrSurvivesVotesAndStorage(t *testing.T) {
+	t.Parallel()
+	q := serviceQuery("web")
+	records := []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}, Port: 80, OtherAddr: netip.MustParseAddr("fd00::1")}}
+	got, err := decodeEndpoints(encodeEndpoints(newServerSet(records).records(q.Question)))
+	if err != nil || got[0].OtherAddr != records[0].OtherAddr {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func TestNewerEndpointsAreLeftUntouched(t *testing.T) {
 	t.Parallel()
 	var newer bytes.Buffer

@@ -32,6 +32,7 @@ type serverAttributes struct {
 	priority, weight uint16
 	locality         string
 	terminating      bool
+	otherAddr        netip.Addr
 }
 
 // serverSet is an answer as a set of servers.
@@ -40,7 +41,7 @@ type serverSet map[serverKey]serverAttributes
 func newServerSet(records []config.Record) serverSet {
 	set := make(serverSet, len(records))
 	for _, r := range records {
-		attributes := serverAttributes{priority: r.Priority, weight: r.Weight, locality: r.Locality, terminating: r.Terminating}
+		attributes := serverAttributes{priority: r.Priority, weight: r.Weight, locality: r.Locality, terminating: r.Terminating, otherAddr: r.OtherAddr}
 		for _, addr := range r.Addrs {
 			set[serverKey{target: r.Target, addr: netip.AddrPortFrom(addr, r.Port)}] = attributes
 		}
@@ -74,6 +75,7 @@ func (s serverSet) records(q config.Question) (list []config.Record) {
 				Weight:      a.weight,
 				Locality:    a.locality,
 				Terminating: a.terminating,
+				OtherAddr:   a.otherAddr,
 			})
 		}
 		list[i].Addrs = append(list[i].Addrs, k.addr.Addr())
