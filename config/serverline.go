@@ -196,6 +196,9 @@ func (p *OptionalParams[T]) Args() (words []string) {
 // ParseParams parses the output of Args: the arguments that follow the address in a server line. Validating the values
 // is left to the upstream.
 func ParseParams(words []string) (p OptionalParams[string], err error) {
+	if err := rejectConfigFileOnlyParams(Pos{}, words); err != nil {
+		return p, err
+	}
 	for _, word := range words {
 		name, value, hasValue := strings.Cut(word, "=")
 		given := false
