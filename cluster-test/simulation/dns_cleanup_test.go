@@ -42,7 +42,7 @@ func TestReturningUpstreamHasNoOldAddresses(t *testing.T) {
 		for _, n := range s.Nodes[:2] {
 			n.Launch()
 		}
-		s.Await("the kept answer", func() error { return checkCommandResult(s.Nodes[0], 0, s.backend.Addr.String(), "upstream", "list") })
+		s.Await("the kept answer", func() error { return checkCommandResult(s.Nodes[0], 0, s.backend.Addr, "upstream", "list") })
 		s.Leader()
 		apply("kept", "old")
 		if list := s.Nodes[0].MustRun("upstream", "list"); strings.Contains(list, old.Machine.Addr.String()+":") {
