@@ -30,7 +30,8 @@ func startConsul(t *testing.T, instances int) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := agent.Wait(); t.Failed() {
+		err := agent.Wait()
+		if t.Failed() {
 			t.Logf("consul: %v\n%s", err, &output)
 		}
 	})
