@@ -2,6 +2,7 @@ package idle
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -34,6 +35,11 @@ func (u *UpstreamUsage) IsFromOlderVersion() bool { return u.Method == "" }
 
 // DrainedWithReason returns the reason of the admin state of an address that drains only because the other address of its backend does.
 func DrainedWithReason(address string) string { return "drained with " + address }
+
+// IsDrainedWith reports whether a reason is DrainedWithReason(address). "drain --until-gone" puts its own text before that.
+func IsDrainedWith(reason, address string) bool {
+	return strings.HasSuffix(reason, DrainedWithReason(address))
+}
 
 // Stats holds the figures of all nodes for one address of an upstream.
 type Stats struct {

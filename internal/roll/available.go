@@ -1,6 +1,10 @@
 package roll
 
-import "github.com/weir-lb/weir/internal/idle"
+import (
+	"slices"
+
+	"github.com/weir-lb/weir/internal/idle"
+)
 
 // isAvailable reports whether a server takes new clients on every node.
 func isAvailable(s *idle.ServerUsage) bool {
@@ -13,24 +17,39 @@ func servesClients(s *idle.ServerUsage) bool {
 	return len(nodesWith(s, stateUp)) > 0 || len(nodesWith(s, stateDraining)) > 0
 }
 
-// canSpare reports whether the upstream can do without a server. A backup server may be a maintenance page, so it stands in for a primary
-// server only if the upstream has no second one.
-func canSpare(u *idle.UpstreamUsage, s *idle.ServerUsage) bool {
+// canSpare reports whether an upstream can do without some addresses. A backup server may be a maintenance page, so it stands in for a
+// primary server only if the upstream has no other one.
+func canSpare(u *idle.UpstreamUsage, addresses []string) bool {
+	isInUse := false
+	takesPrimary := false
 	hasOtherPrimary := false
 	hasAvailableBackup := false
 	for i := range u.Servers {
-		switch other := &u.Servers[i]; {
-		case other == s || other.Removed:
-		case other.Backup:
-			hasAvailableBackup = hasAvailableBackup || isAvailable(other)
-		case isAvailable(other):
+		switch s := &u.Servers[i]; {
+		case slices.Contains(addresses, s.Address):
+			isInUse = isInUse || servesClients(s)
+			takesPrimary = takesPrimary || !s.Backup
+		case s.Removed:
+		case s.Backup:
+			hasAvailableBackup = hasAvailableBackup || isAvailable(s)
+		case isAvailable(s):
 			return true
 		default:
 			hasOtherPrimary = true
 		}
 	}
-	if hasAvailableBackup && (s.Backup || !hasOtherPrimary) {
+	if hasAvailableBackup && (!takesPrimary || !hasOtherPrimary) {
 		return true
 	}
-	return !servesClients(s)
+	return !isInUse
+}
+
+// upstreamInNeed returns the name of an upstream that cannot do without a unit, or "".
+func (v *snapshot) upstreamInNeed(unit *unit) string {
+	for _, u := range v.upstreams {
+		if !canSpare(u, unit.addressesIn(u.Name)) {
+			return u.Name
+		}
+	}
+	return ""
 }

@@ -8,16 +8,23 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/rollreport"
 )
 
-// Upstream is an upstream of a running weir. Its methods are not called concurrently.
-type Upstream interface {
-	// Usage returns the use of one server, or of all if server is empty. rollID may be empty too.
-	Usage(ctx context.Context, server, rollID string) (idle.UpstreamUsage, error)
+// Cluster is a running weir. Its methods are not called concurrently.
+type Cluster interface {
+	// Usage returns the use of one server of an upstream, or of all if server is empty. rollID may be empty too.
+	Usage(ctx context.Context, upstream, server, rollID string) (idle.UpstreamUsage, error)
+	// AllUsage lists the servers of all upstreams, without the details of Usage.
+	AllUsage(ctx context.Context) ([]idle.UpstreamUsage, error)
 	// SetAdminState changes a server if the upstream still has the entity tag.
-	SetAdminState(ctx context.Context, address string, state AdminState, etag string) error
+	SetAdminState(ctx context.Context, upstream, address string, state AdminState, etag string) error
 	// Connect makes weir connect to a server.
-	Connect(ctx context.Context, address string) (idle.Connection, error)
+	Connect(ctx context.Context, upstream, address string) (idle.Connection, error)
+	// LastReport returns the last report of a roll of an upstream, or the zero value if there is none.
+	LastReport(ctx context.Context, upstream string) (rollreport.Report, error)
+	// PutReport replaces that report.
+	PutReport(ctx context.Context, upstream string, report rollreport.Report) error
 }
 
 // AdminState is the state that an operator sets for a server.
@@ -26,7 +33,7 @@ type AdminState struct {
 	Reason string
 }
 
-// TemporaryError wraps an error of an Upstream that may pass, as during an upgrade, an election or a concurrent change.
+// TemporaryError wraps an error of a Cluster that may pass, as during an upgrade, an election or a concurrent change.
 type TemporaryError struct{ Err error }
 
 // Error implements error.
@@ -45,6 +52,10 @@ const (
 	stateUp       = "up"
 	stateDraining = "draining"
 	stateDown     = "down"
+
+	stateUnavailable = "unavail"
+	stateEjected     = "ejected"
+	stateUnhealthy   = "unhealthy"
 )
 
 var errNoServingNode = errors.New("no node that accepts clients responds")
@@ -52,10 +63,18 @@ var errNoServingNode = errors.New("no node that accepts clients responds")
 // hasNoNodeViews reports whether an upstream has servers, but no node describes any, as while all nodes start. The lack of views then
 // does not mean that a server has left.
 func hasNoNodeViews(u *idle.UpstreamUsage) bool {
-	isListed := func(s idle.ServerUsage) bool { return !s.Removed }
-	hasViews := func(s idle.ServerUsage) bool { return len(s.Nodes) > 0 }
-	return slices.ContainsFunc(u.Servers, isListed) && !slices.ContainsFunc(u.Servers, hasViews)
+	hasListed := slices.ContainsFunc(u.Servers, func(s idle.ServerUsage) bool { return isListed(&s) })
+	return hasListed && !slices.ContainsFunc(u.Servers, func(s idle.ServerUsage) bool { return isPresent(&s) })
 }
+
+// isPresent reports whether any node has a server, which may be nil. A server that only drain_removed keeps is present.
+func isPresent(s *idle.ServerUsage) bool { return s != nil && len(s.Nodes) > 0 }
+
+// isListed reports whether a server, which may be nil, is in the configuration or in the answer of discovery.
+func isListed(s *idle.ServerUsage) bool { return s != nil && !s.Removed }
+
+// isDown reports whether a server is down on every node.
+func isDown(s *idle.ServerUsage) bool { return isPresent(s) && len(nodesWithout(s, stateDown)) == 0 }
 
 // nodesWith returns the nodes on which a server has a state.
 func nodesWith(s *idle.ServerUsage, state string) []string {

@@ -13,20 +13,21 @@ import (
 
 // WaitOptions says how to wait for a drained server.
 type WaitOptions struct {
-	UntilIdle time.Duration
-	Timeout   time.Duration
-	Progress  func(line string)
+	UntilIdle   time.Duration
+	Timeout     time.Duration
+	IgnoreNodes []string // the nodes whose use may be unknown
+	Progress    func(line string)
 }
 
 var errInterrupted = errors.New("interrupted")
 
-// AwaitIdle waits until a server that has been set to drain is idle. server may stand for several addresses.
-func AwaitIdle(ctx context.Context, upstream Upstream, server string, o WaitOptions) error {
+// AwaitIdle waits until a server that has been set to drain is idle, and also the related addresses. server may stand for several addresses.
+func AwaitIdle(ctx context.Context, cluster Cluster, upstream, server string, related []Related, o WaitOptions) error {
 	deadline := time.Now().Add(o.Timeout)
 	progress := progressLimiter{print: o.Progress}
 	for {
-		u, err := upstream.Usage(ctx, server, "")
-		remaining := whyInUse(u.Status, o.UntilIdle, u.Servers...)
+		status, servers, err := readDrained(ctx, cluster, upstream, server, related)
+		remaining := whyInUse(status.Ignoring(o.IgnoreNodes), o.UntilIdle, servers)
 		switch {
 		case ctx.Err() != nil:
 			return errInterrupted
@@ -45,19 +46,55 @@ func AwaitIdle(ctx context.Context, upstream Upstream, server string, o WaitOpti
 	}
 }
 
+// readDrained returns the use of a server and its related addresses, together and by address.
+func readDrained(ctx context.Context, cluster Cluster, upstream, server string, related []Related) (idle.Status, []*idle.ServerUsage, error) {
+	named, err := cluster.Usage(ctx, upstream, server, "")
+	if err != nil {
+		return idle.Status{}, nil, err
+	}
+	status := named.Status
+	var servers []*idle.ServerUsage
+	for i := range named.Servers {
+		servers = append(servers, &named.Servers[i])
+	}
+	var u idle.UpstreamUsage
+	for _, r := range related { // they are grouped by upstream
+		if u.Name != r.Upstream {
+			u, err = cluster.Usage(ctx, r.Upstream, "", "")
+		}
+		if err != nil {
+			return idle.Status{}, nil, err
+		}
+		if s := u.Server(r.Address); s != nil {
+			status = status.Merge(s.Status)
+			servers = append(servers, s)
+		}
+	}
+	return status, servers, nil
+}
+
 // whyInUse returns why drained servers with a status cannot be stopped yet, or "".
-func whyInUse(status idle.Status, untilIdle time.Duration, servers ...idle.ServerUsage) string {
-	for i := range servers {
-		if nodes := nodesWith(&servers[i], stateUp); len(nodes) > 0 {
-			return "it still gets new clients" + onNodes(&servers[i], nodes...)
+func whyInUse(status idle.Status, untilIdle time.Duration, servers []*idle.ServerUsage) string {
+	for _, s := range servers {
+		if nodes := nodesWith(s, stateUp); len(nodes) > 0 {
+			return "it still gets new clients" + onNodes(s, nodes...)
 		}
 	}
 	return status.Remaining(untilIdle)
 }
 
 // OtherUpstreamsWarning returns the progress line for a server whose address is in other upstreams too.
-func OtherUpstreamsWarning(s *idle.ServerUsage) string {
-	return s.Address + ": warning: it may still have clients in other upstreams: " + strings.Join(s.OtherUpstreams, ", ")
+func OtherUpstreamsWarning(server string, upstreams []string) string {
+	return server + ": warning: it may still have clients in other upstreams: " + strings.Join(upstreams, ", ") + "; --all-upstreams covers them"
+}
+
+// HashWarning returns the progress line for an upstream whose clients are kept on a server only by a hash, or "".
+func HashWarning(u *idle.UpstreamUsage) string {
+	if u.Sticky || (u.Method != "ip_hash" && u.Method != "hash") {
+		return ""
+	}
+	return fmt.Sprintf(`%s: warning: %q keeps no users on a draining server, so they move at once and lose any login that it holds; `+
+		`to keep them, put "sticky cookie" after %[2]q`, u.Name, u.Method)
 }
 
 func notIdleError(server string, timeout time.Duration, remaining string) error {

@@ -1,31 +1,35 @@
 package roll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/rollreport"
 )
 
-// phase is how far the restart of one server has come.
+// phase is how far the restart of one unit has come.
 type phase int
 
 const (
-	draining   phase = iota // until it is idle
-	stopping                // it is down, so that a late client does not reach it during the restart, and idle connections close
-	restarting              // the command runs
-	starting                // until a health check passes
-	admitting               // it drains again: a client that one node binds to it must not find it down on another
-	restoring               // it gets its former state
+	draining    phase = iota // until it is idle
+	closing                  // it is down although it is not idle, and the nodes close its WebSockets and event streams
+	stopping                 // it is down, so that a late client does not reach it during the restart, and idle connections close
+	restarting               // the command runs
+	starting                 // until a health check passes
+	admitting                // it drains again: a client that one node binds to it must not find it down on another
+	restoring                // it gets its former state
+	withdrawing              // the only phase of a job for a unit that has failed its watch; see failure.go
 	ended
 )
 
-// adminState returns the admin state that a server has in phase p.
-func (p phase) adminState() string {
-	if p == draining || p == admitting {
+// adminState returns the admin state that a member has in phase p.
+func (p phase) adminState(m *member) string {
+	if (p == draining && !m.wasLeftDown) || p == admitting {
 		return "drain"
 	}
 	return "down"
@@ -34,223 +38,343 @@ func (p phase) adminState() string {
 const (
 	// lastRequestsTimeout is how long the requests in flight may take when a server is restarted although it is not idle.
 	lastRequestsTimeout = 5 * time.Second
-	// missingNodeTimeout is how long a restarted server is kept from new clients because a node does not respond, as during its upgrade.
-	missingNodeTimeout = 15 * time.Second
+	// Connections are closed over Options.CloseAfter, within these bounds.
+	minCloseOver, maxCloseOver = 2 * time.Second, 30 * time.Second
+	// longPollTimeout is how long other requests may take after that.
+	longPollTimeout = 25 * time.Second
 )
 
-// job is the restart of one server.
-type job struct {
-	*roller
-	address string
-	former  AdminState
-	waits   progressLimiter
-
-	phase          phase
-	phaseBeganAt   time.Time
-	idleDeadline   time.Time
-	wasLeftDown    bool // an earlier roll has already moved its clients away
-	skipsIdleWait  bool // the wait has timed out, and the roll goes on
-	commandResult  <-chan error
-	commandEndedAt time.Time
+func (r *roller) closeOver() time.Duration {
+	if r.CloseAfter == nil {
+		return 0
+	}
+	return min(max(*r.CloseAfter, minCloseOver), maxCloseOver)
 }
 
-func (r *roller) newJob(s *idle.ServerUsage) *job {
-	j := &job{roller: r, address: s.Address, former: markerOf(s).former, idleDeadline: time.Now().Add(r.Timeout)}
-	if s.AdminState == "down" {
-		j.wasLeftDown = true
-		j.report("left down by an earlier roll")
-		j.enter(stopping)
-		return j
-	}
-	j.report("draining")
-	if len(s.OtherUpstreams) > 0 {
-		j.Progress(OtherUpstreamsWarning(s))
-	}
-	j.enter(draining)
+// job is the restart of one unit.
+type job struct {
+	*roller
+	unit  *unit
+	waits progressLimiter
+
+	phase          phase
+	beganAt        time.Time
+	phaseBeganAt   time.Time
+	wasLeftDown    bool // an earlier roll has already moved all its clients away
+	skipsIdleWait  bool // the roll goes on although it is not idle
+	commandResult  <-chan error
+	commandEndedAt time.Time
+
+	listedBefore map[target]bool // all servers of the upstreams when the command began
+	replaced     []*member       // those that have a successor
+}
+
+func (r *roller) addJob(u *unit, p phase) *job {
+	j := &job{roller: r, unit: u, beganAt: time.Now()}
+	j.enter(p)
+	r.jobs = append(r.jobs, j)
 	return j
 }
 
-func (j *job) report(text string) { j.Progress(j.address + ": " + text) }
+func (r *roller) startJob(v *snapshot, u *unit) {
+	r.reporter.isStarted = true
+	u.isPrepared = false
+	j := r.addJob(u, draining)
+	j.wasLeftDown = !slices.ContainsFunc(u.heldMembers(), func(m *member) bool { return !m.wasLeftDown })
+	if j.wasLeftDown {
+		if !r.isReverting {
+			j.print("left down by an earlier roll")
+		}
+		j.enter(stopping)
+		return
+	}
+	j.print("draining")
+	var uncovered []string
+	for _, s := range v.serversOf(u.members) {
+		uncovered = append(uncovered, s.OtherUpstreams...)
+	}
+	uncovered = slices.DeleteFunc(uncovered, func(name string) bool { return slices.Contains(r.upstreams, name) })
+	if len(uncovered) > 0 && !r.isReverting {
+		slices.Sort(uncovered)
+		j.Progress(OtherUpstreamsWarning(u.name, slices.Compact(uncovered)))
+	}
+}
+
+func (j *job) print(text string) { j.Progress(j.unit.name + ": " + text) }
 
 func (j *job) enter(p phase) {
 	j.phase = p
 	j.phaseBeganAt = time.Now()
 	j.waits = progressLimiter{print: j.Progress}
 	j.hasAdvanced = true
+	reported := map[phase]rollreport.Phase{
+		draining:   rollreport.Draining,
+		stopping:   rollreport.Stopping,
+		restarting: rollreport.Restarting,
+		starting:   rollreport.Starting,
+	}[p]
+	if reported != "" && j.isReverting {
+		reported = rollreport.Reverting
+	}
+	j.unit.phase = cmp.Or(reported, j.unit.phase)
 }
 
-// cancel ends a job whose command has not run. A server that an earlier roll has left down may not work, so it stays down.
-func (j *job) cancel() {
-	if j.wasLeftDown {
-		j.enter(ended)
-	} else {
-		j.enter(restoring)
-	}
+// skip ends a job whose unit needs no restart.
+func (j *job) skip(reason string) {
+	j.print("skipped, because " + reason)
+	j.unit.phase = rollreport.Skipped
+	j.unit.reason = reason
+	j.enter(restoring)
 }
 
 // advance takes the next step that the usage allows.
-func (j *job) advance(ctx context.Context, u *idle.UpstreamUsage) error {
-	s := u.Server(j.address)
-	switch {
-	case j.phase == restarting:
+func (j *job) advance(ctx context.Context, v *snapshot) error {
+	switch j.phase {
+	case restarting:
 		return j.checkCommand()
-	case j.phase == restoring:
-		return j.restore(ctx, u, s)
-	case s == nil || len(s.Nodes) == 0:
-		return j.handleRemoval()
-	case markerOf(s).rollID != j.id:
-		return fmt.Errorf("someone else has changed the admin state of %s", j.address)
-	case s.AdminState != j.phase.adminState():
-		return j.setAdminState(ctx, u, j.address, AdminState{State: j.phase.adminState(), Reason: s.AdminStateReason})
-	case j.phase == draining:
-		return j.awaitIdle(u, s)
-	case j.phase == stopping:
-		return j.awaitDown(ctx, s)
-	case j.phase == starting:
-		return j.awaitStart(ctx, u, s)
+	case restoring:
+		return j.restore(ctx, v)
+	case withdrawing:
+		return j.withdraw(ctx, v)
 	}
-	return j.awaitAdmission(s)
+	if j.phase < restarting && j.hasLeft(v) {
+		j.skip(reasonHasLeft)
+		return nil
+	}
+	if upstream := v.upstreamInNeed(j.unit); upstream != "" && j.phase == draining {
+		j.fail(fmt.Errorf("%s is needed again, because no other server of upstream %q is available", j.unit.name, upstream))
+		return nil
+	}
+	if isDone, err := j.setAdminStates(ctx, v); !isDone {
+		return err
+	}
+	switch j.phase {
+	case draining:
+		return j.awaitIdle(v)
+	case closing:
+		return j.awaitClose(v)
+	case stopping:
+		return j.awaitDown(ctx, v)
+	case starting:
+		return j.awaitStart(ctx, v)
+	}
+	return j.awaitAdmission(v)
 }
 
-func (j *job) handleRemoval() error {
-	if j.phase > restarting { // a registry lists an instance again once it has started
-		return j.waitUntilReady("it is not in the upstream")
-	}
-	j.skip(j.address, "it has left the upstream")
-	j.enter(restoring)
-	return nil
+// hasLeft reports whether the unit has left the named upstream, and no roll can be the cause.
+func (j *job) hasLeft(v *snapshot) bool {
+	return !slices.ContainsFunc(j.unit.heldMembers(), func(m *member) bool {
+		return m.upstream == j.Upstream && (m.wasLeftDown || isPresent(v.servers[m.target]))
+	})
 }
 
-func (j *job) awaitIdle(u *idle.UpstreamUsage, s *idle.ServerUsage) error {
-	remaining := whyInUse(s.Status, j.UntilIdle, *s)
-	switch {
-	case !canSpare(u, s):
-		j.fail(fmt.Errorf("%s is needed again, because no other server of upstream %q is available", j.address, u.Name))
+// setAdminStates gives one member the admin state of the phase. It reports whether all had it.
+func (j *job) setAdminStates(ctx context.Context, v *snapshot) (isDone bool, err error) {
+	for _, m := range j.unit.heldMembers() {
+		s := v.servers[m.target]
+		isClaimed := j.holds(v, m)
+		m.wasClaimed = m.wasClaimed || isClaimed
+		switch {
+		case !isPresent(s):
+		case m.wasClaimed && !isClaimed:
+			return false, fmt.Errorf("someone else has changed the admin state of %s", m.address)
+		case !isClaimed || s.AdminState != j.phase.adminState(m):
+			return false, j.mark(ctx, v, m, j.phase.adminState(m))
+		}
+	}
+	return true, nil
+}
+
+func (j *job) awaitIdle(v *snapshot) error {
+	status := v.statusOf(j.unit)
+	remaining := whyInUse(status, j.UntilIdle, v.serversOf(j.unit.members))
+	switch hold := j.whyHold(); {
+	case hold != "":
+		j.waits.waiting(j.unit.name, hold)
 	case remaining == "":
 		j.enter(stopping)
-	default:
-		return j.waitUntilIdle(remaining)
-	}
-	return nil
-}
-
-func (j *job) waitUntilIdle(remaining string) error {
-	switch {
-	case time.Now().Before(j.idleDeadline):
-		j.waits.waiting(j.address, remaining)
-	case j.ContinueOnTimeout:
-		j.report(fmt.Sprintf("not idle after %v, going on: %s", j.Timeout, remaining))
+	case j.isReverting && j.watch.failsUsers(j.unit):
+		j.print("not waiting for its users, because it does not serve them")
 		j.skipsIdleWait = true
 		j.enter(stopping)
 	default:
-		return notIdleError(j.address, j.Timeout, remaining)
+		return j.waitUntilIdle(status, remaining)
 	}
 	return nil
 }
 
-func (j *job) awaitDown(ctx context.Context, s *idle.ServerUsage) error {
-	remaining := s.Remaining(0)
-	if nodes := nodesWithout(s, stateDown); len(nodes) > 0 {
-		remaining = "it is not down yet" + onNodes(s, nodes...)
-	}
+func (j *job) waitUntilIdle(status idle.Status, remaining string) error {
+	waited := time.Since(j.beganAt)
+	mayClose := j.CloseAfter != nil && waited >= *j.CloseAfter
 	switch {
-	case !j.skipsIdleWait && !j.wasLeftDown && !s.IsIdleFor(j.UntilIdle): // a client has returned at the last moment
-		j.enter(draining)
-	case remaining != "" && time.Since(j.phaseBeganAt) < lastRequestsTimeout:
-		j.waits.waiting(j.address, remaining)
-	case remaining != "" && !j.skipsIdleWait:
-		return j.waitUntilIdle(remaining)
+	case mayClose && len(status.Unknown) == 0: // a node that does not respond would neither move nor close anything
+		j.print(fmt.Sprintf("not idle after %v, moving its clients: %s", *j.CloseAfter, remaining))
+		j.skipsIdleWait = true
+		j.enter(closing)
+	case waited < j.Timeout:
+		j.waits.waiting(j.unit.name, remaining)
+	case j.ContinueOnTimeout:
+		j.print(fmt.Sprintf("not idle after %v, going on: %s", j.Timeout, remaining))
+		j.skipsIdleWait = true
+		j.enter(stopping)
 	default:
-		j.report("running the command")
-		j.commandResult = j.startCommand(ctx, j.address)
-		j.enter(restarting)
+		return notIdleError(j.unit.name, j.Timeout, remaining)
 	}
 	return nil
+}
+
+// whyNotDown returns "" if all addresses are down on all nodes.
+func (j *job) whyNotDown(v *snapshot) string {
+	for _, s := range v.serversOf(j.unit.heldMembers()) {
+		if nodes := nodesWithout(s, stateDown); len(nodes) > 0 {
+			return "it is not down yet" + onNodes(s, nodes...)
+		}
+	}
+	return ""
+}
+
+func (j *job) awaitClose(v *snapshot) error {
+	notDown := j.whyNotDown(v)
+	remaining := cmp.Or(notDown, v.statusOf(j.unit).Remaining(0))
+	if remaining == "" || time.Since(j.phaseBeganAt) >= j.closeOver()+longPollTimeout {
+		j.enter(stopping)
+		return nil
+	}
+	if notDown == "" { // a client that reconnects would otherwise return to it
+		j.unit.phase = rollreport.Closing
+	}
+	j.waits.waiting(j.unit.name, remaining)
+	return nil
+}
+
+func (j *job) awaitDown(ctx context.Context, v *snapshot) error {
+	status := v.statusOf(j.unit)
+	remaining := cmp.Or(j.whyNotDown(v), status.Remaining(0))
+	switch hold := j.whyHold(); {
+	case !j.skipsIdleWait && !j.wasLeftDown && (hold != "" || !status.IsIdleFor(j.UntilIdle)): // a client has returned at the last moment
+		j.enter(draining)
+	case hold != "":
+		j.waits.waiting(j.unit.name, hold)
+	case remaining != "" && time.Since(j.phaseBeganAt) < lastRequestsTimeout:
+		j.waits.waiting(j.unit.name, remaining)
+	case remaining != "" && !j.skipsIdleWait:
+		return j.waitUntilIdle(status, remaining)
+	default:
+		return j.startCommand(ctx, v)
+	}
+	return nil
+}
+
+func (j *job) commandName() string {
+	if j.isReverting {
+		return "the revert command"
+	}
+	return "the command"
+}
+
+func (j *job) startCommand(ctx context.Context, v *snapshot) error {
+	address := j.unit.commandAddress()
+	if err := j.checkAddress(ctx, address); err != nil { // it may be that of a successor
+		return err
+	}
+	j.listedBefore = map[target]bool{}
+	for t, s := range v.servers {
+		j.listedBefore[t] = isListed(s)
+	}
+	command := j.Restart
+	if j.isReverting {
+		command = j.Revert
+	}
+	j.print("running " + j.commandName())
+	j.unit.wasChanged = true
+	result := make(chan error, 1)
+	j.commandResult = result
+	j.commands.Go(func() { result <- runWithTimeout(ctx, command, address, j.CommandTimeout) })
+	j.enter(restarting)
+	return nil
+}
+
+func runWithTimeout(ctx context.Context, command Command, address string, timeout time.Duration) error {
+	if timeout == 0 {
+		return command(ctx, address)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := command(ctx, address)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("timed out after %v (--command-timeout)", timeout)
+	}
+	return err
 }
 
 func (j *job) checkCommand() error {
 	select {
 	case err := <-j.commandResult:
 		if err != nil {
-			return fmt.Errorf("the command failed for %s: %w", j.address, err)
+			return fmt.Errorf("%s failed for %s: %w", j.commandName(), j.unit.name, err)
 		}
 		j.commandEndedAt = time.Now()
 		j.enter(starting)
 	default:
-	}
-	return nil
-}
-
-func (j *job) awaitStart(ctx context.Context, u *idle.UpstreamUsage, s *idle.ServerUsage) error {
-	if u.HasHealthChecks {
-		if reason := whyNoCheckHasPassed(s, j.usageRequestedAt.Sub(j.commandEndedAt)); reason != "" {
-			return j.waitUntilReady(reason)
-		}
-	} else {
-		conn, err := j.upstream.Connect(ctx, j.address)
-		if err != nil {
-			return err
-		}
-		if !conn.Connected {
-			return j.waitUntilReady("it accepts no connection: " + conn.Reason)
+		if elapsed := time.Since(j.phaseBeganAt); elapsed >= progressInterval {
+			j.waits.waiting(j.unit.name, fmt.Sprintf("%s has been running for %v", j.commandName(), elapsed.Truncate(time.Second)))
 		}
 	}
-	j.enter(admitting)
 	return nil
 }
 
-// whyNoCheckHasPassed returns "" if a health check that began within maxAge has passed on every node that runs one. An older check that
-// is still running could otherwise fail after the server has got new clients.
-func whyNoCheckHasPassed(s *idle.ServerUsage, maxAge time.Duration) string {
-	if len(s.NodesWhere(func(v idle.NodeView) bool { return v.RunsChecks })) == 0 {
-		return "no node that checks it responds"
+// restore gives one member its former admin state, or ends the job.
+func (j *job) restore(ctx context.Context, v *snapshot) error {
+	hasRun := !j.commandEndedAt.IsZero()
+	for _, m := range slices.Concat(j.replaced, j.unit.members) {
+		s := v.servers[m.target]
+		isReplaced := slices.Contains(j.replaced, m)
+		switch {
+		case m.wasLeftDown && !hasRun: // it may not work
+		case isReplaced && j.isHeldByOtherJob(m.target):
+		case isMarked(s) && (isReplaced || !isPresent(s)): // its address must not be drained if it returns
+			return j.setAdminState(ctx, v, m.target, AdminState{State: "none"})
+		case s == nil && m.wasClaimed: // an older version does not list it
+			err := j.setAdminState(ctx, v, m.target, AdminState{State: "none"})
+			if isTemporary(err) || errors.Is(err, errUsageOutdated) {
+				return err
+			}
+			m.wasClaimed = false
+		case j.holds(v, m):
+			return j.setAdminState(ctx, v, m.target, markerOf(s).former)
+		}
 	}
-	pending := s.NodesWhere(func(v idle.NodeView) bool {
-		return v.RunsChecks && (v.PassedCheckAgeMS == nil || *v.PassedCheckAgeMS >= maxAge.Milliseconds())
-	})
-	if len(pending) > 0 {
-		return "it has not passed a new health check" + onNodes(s, pending...)
-	}
-	return ""
-}
-
-func (j *job) awaitAdmission(s *idle.ServerUsage) error {
-	if nodes := nodesWithout(s, stateDraining); len(nodes) > 0 {
-		return j.waitUntilReady("it is still " + s.Nodes[nodes[0]].State + onNodes(s, nodes[0]))
-	}
-	if len(s.Unknown) > 0 && !j.skipsIdleWait && time.Since(j.phaseBeganAt) < missingNodeTimeout {
-		j.waits.waiting(j.address, strings.Join(s.Unknown, ", and "))
-		return nil
-	}
-	j.enter(restoring)
+	j.end(hasRun)
 	return nil
 }
 
-func (j *job) waitUntilReady(reason string) error {
-	if time.Since(j.commandEndedAt) >= j.ReadyTimeout {
-		return fmt.Errorf("timed out: %s is not ready %v after the command: %s", j.address, j.ReadyTimeout, reason)
-	}
-	j.waits.waiting(j.address, reason)
-	return nil
+func (j *job) isHeldByOtherJob(t target) bool {
+	return slices.ContainsFunc(j.jobs, func(other *job) bool { return other != j && other.unit.has(t) })
 }
 
-func (j *job) restore(ctx context.Context, u *idle.UpstreamUsage, s *idle.ServerUsage) error {
-	hasLeft := s == nil || len(s.Nodes) == 0
+func (j *job) end(hasRun bool) {
+	u := j.unit
 	switch {
-	case hasLeft: // its address must not be drained if it returns
-		err := j.setAdminState(ctx, u, j.address, AdminState{State: "none"})
-		if isTemporary(err) || errors.Is(err, errUsageOutdated) {
-			return err
+	case hasRun && j.isReverting:
+		j.print("reverted and restored")
+		u.phase = rollreport.Reverted
+	case hasRun:
+		j.print("restarted and restored")
+		u.phase = rollreport.Restarted
+		j.watch.add(u)
+	case u.phase == rollreport.Skipped:
+	case j.wasLeftDown:
+		u.phase = rollreport.ServerFailed
+	case u.wasChanged: // its revert was cancelled
+		j.print("restored without a revert")
+		u.phase = rollreport.Restarted
+		if u.reason != "" {
+			u.phase = rollreport.ServerFailed
 		}
-	case markerOf(s).rollID == j.id:
-		return j.setAdminState(ctx, u, j.address, j.former)
-	case j.commandEndedAt.IsZero():
-		j.report("restored without a restart")
-	}
-	if !j.commandEndedAt.IsZero() {
-		j.report("restarted and restored")
-		j.result.Restarted = append(j.result.Restarted, j.address)
+	default:
+		j.print("restored without a restart")
+		u.phase = rollreport.Pending
+		u.reason = ""
 	}
 	j.enter(ended)
-	return nil
 }

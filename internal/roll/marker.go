@@ -30,6 +30,9 @@ func markerOf(s *idle.ServerUsage) marker {
 	return marker{rollID: parts[1], former: AdminState{State: cmp.Or(parts[2], "none"), Reason: parts[3]}}
 }
 
+// isMarked reports whether a server, which may be nil, has the admin state of any roll.
+func isMarked(s *idle.ServerUsage) bool { return s != nil && markerOf(s).rollID != "" }
+
 // String returns the reason that markerOf parses.
 func (m marker) String() string {
 	text := "roll " + m.rollID

@@ -1,10 +1,13 @@
 package roll
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/rollreport"
 )
 
 const (
@@ -14,8 +17,19 @@ const (
 	endedAfter = 2 * time.Second
 )
 
-// checkRivals returns an error if another roll of the upstream is running. While that is not known yet, it returns what to wait for.
-func (r *roller) checkRivals(u *idle.UpstreamUsage) (waiting string, err error) {
+// checkRivals returns an error if another roll of one of the upstreams is running. While that is not known yet, it returns what to wait for.
+func (r *roller) checkRivals(v *snapshot) (waiting string, err error) {
+	for _, u := range v.upstreams {
+		reason, err := r.checkRivalsOf(u, v.requestedAt)
+		if err != nil {
+			return "", err
+		}
+		waiting = cmp.Or(waiting, reason)
+	}
+	return waiting, nil
+}
+
+func (r *roller) checkRivalsOf(u *idle.UpstreamUsage, requestedAt time.Time) (waiting string, err error) {
 	requiredSilence := map[string]time.Duration{}
 	details := map[string]string{}
 	if !r.hasBegun {
@@ -25,16 +39,20 @@ func (r *roller) checkRivals(u *idle.UpstreamUsage) (waiting string, err error) 
 	}
 	for i := range u.Servers {
 		s := &u.Servers[i]
-		if id := markerOf(s).rollID; id != "" && id != stoppedRollID && id != r.id {
+		// A roll that stops cannot change the marker of a server that discovery has withdrawn.
+		if id := markerOf(s).rollID; isPresent(s) && !slices.Contains([]string{"", stoppedRollID, r.id}, id) {
 			requiredSilence[id] = abandonedAfter
 			details[id] = fmt.Sprintf(" (by %s, now at %s)", s.AdminStateActor, s.Address)
 		}
+	}
+	if r.last.State == rollreport.Succeeded || r.last.State == rollreport.Failed {
+		delete(requiredSilence, r.last.ID)
 	}
 	for id, required := range requiredSilence {
 		if r.rivalFoundAt[id].IsZero() {
 			r.rivalFoundAt[id] = time.Now()
 		}
-		watchedFor := r.usageRequestedAt.Sub(r.rivalFoundAt[id])
+		watchedFor := requestedAt.Sub(r.rivalFoundAt[id])
 		silence := watchedFor // the nodes forget a roll when they restart
 		if ms, isKnown := u.RollAgesMS[id]; isKnown {
 			silence = time.Duration(ms) * time.Millisecond

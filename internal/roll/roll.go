@@ -10,29 +10,33 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/tick"
 )
+
+// Command runs a program for the server with an address. It returns when that has ended, and ends it when ctx is done.
+type Command func(ctx context.Context, address string) error
 
 // Options describes a roll.
 type Options struct {
 	WaitOptions
-	ContinueOnTimeout bool          // restart a server that is not idle at the timeout
-	ReadyTimeout      time.Duration // how long a server may take to become ready after its command
-	Parallel          int           // the most servers in progress
-	// Restart runs the command for a server. It returns when that has ended, and ends it when ctx is done.
-	Restart func(ctx context.Context, address string) error
-	// CheckAddress, if set, is called for all servers before the first is drained. An error refuses the roll.
-	CheckAddress func(ctx context.Context, address string) error
-}
+	Upstream          string
+	AllUpstreams      bool           // also drain the servers in every other upstream that has them
+	ByHost            bool           // the command restarts all servers of a host
+	Resume            bool           // skip the servers that the last roll has finished, unless it has succeeded
+	ContinueOnTimeout bool           // restart a server that is not idle at the timeout
+	CloseAfter        *time.Duration // if set, move the clients of a server that is not idle after this time
+	CommandTimeout    time.Duration  // 0 for no limit
+	ReadyTimeout      time.Duration  // how long a server may take to become ready after its command
+	Parallel          int            // the most commands in progress
+	Watch             WatchOptions
 
-// Result says what a roll has done, whether or not it has succeeded.
-type Result struct {
-	Restarted []string `json:"restarted"`
-	Skipped   []string `json:"skipped"`   // they were down, or have left the upstream
-	Remaining []string `json:"remaining"` // all others
-	// AdminStates holds the admin state in which the roll has left servers that it has not restored, by address.
-	AdminStates map[string]string `json:"admin_states"`
+	Restart Command
+	Revert  Command // if set, it runs after a failure for each server for which Restart has run
+	// CommandLine, if set, returns what Restart would run, so that the roll can warn if that is the same for several servers.
+	CommandLine func(address string) string
+	// CheckAddress, if set, is called before an address is passed to a Command, and for all servers before the first is drained.
+	CheckAddress func(ctx context.Context, address string) error
 }
 
 const (
@@ -47,97 +51,70 @@ const (
 // roller is the state of one roll.
 type roller struct {
 	Options
-	upstream Upstream
-	id       string
-	commands sync.WaitGroup
+	cluster   Cluster
+	id        string
+	upstreams []string          // the named one first
+	last      rollreport.Report // of the roll before this one
+	planned   *snapshot         // from which the units were found; nil once it is no longer needed
+	commands  sync.WaitGroup
 
-	pending []string // the servers that have had no job, in order
-	jobs    []*job
-	result  Result
-	failure error // the first one; only the restarts that have begun are completed then
+	units       []*unit // in the order of restart, except for the pending ones
+	pending     []*unit // those that have had no job, in order
+	jobs        []*job
+	watch       *watch
+	reporter    reporter
+	misses      missCounter
+	leftStates  map[target]string // the admin states that the roll has not restored
+	successors  map[string]string
+	failure     error // the first one; only the restarts that have begun are completed then
+	isReverting bool
 
 	// Discovery may list only some of the servers at a time. One that has returned is restarted even while it is withdrawn again.
-	wasWithdrawn, hasReturned map[string]bool
+	wasWithdrawn, hasReturned map[target]bool
 
-	hasBegun         bool // no other roll was running, and this one now tells the nodes its ID
-	rivalFoundAt     map[string]time.Time
-	rivalWaits       progressLimiter
-	lastJobEndedAt   time.Time
-	usageRequestedAt time.Time
-	hasAdvanced      bool // something has changed since then, so the next step need not wait
+	hasBegun       bool // no other roll was running, and this one now tells the nodes its ID
+	rivalFoundAt   map[string]time.Time
+	waits          progressLimiter
+	lastJobEndedAt time.Time
+	hasAdvanced    bool // something has changed since the last poll, so the next one need not wait
 }
 
 // Run restarts the servers that the upstream has now.
-func Run(ctx context.Context, upstream Upstream, o Options) (Result, error) {
+func Run(ctx context.Context, cluster Cluster, o Options) (Result, error) {
 	r := &roller{
 		Options:      o,
-		upstream:     upstream,
+		cluster:      cluster,
 		id:           fmt.Sprintf("%08x", rand.Uint32()),
-		result:       Result{Restarted: []string{}, Skipped: []string{}, Remaining: []string{}, AdminStates: map[string]string{}},
-		wasWithdrawn: map[string]bool{},
-		hasReturned:  map[string]bool{},
+		upstreams:    []string{o.Upstream},
+		watch:        newWatch(o.Watch),
+		leftStates:   map[target]string{},
+		successors:   map[string]string{},
+		wasWithdrawn: map[target]bool{},
+		hasReturned:  map[target]bool{},
 		rivalFoundAt: map[string]time.Time{},
-		rivalWaits:   progressLimiter{print: o.Progress},
+		waits:        progressLimiter{print: o.Progress},
 	}
-	u, err := upstream.Usage(ctx, "", "")
-	if err != nil {
-		return r.result, err
+	if err := r.plan(ctx); err != nil {
+		return Result{}, err
 	}
-	all := restartOrder(&u)
-	if len(all) == 0 {
-		return r.result, fmt.Errorf("upstream %q has no servers", u.Name)
+	err := r.loop(ctx)
+	if err == nil && r.failure != nil {
+		err = r.handleFailure(ctx)
+	} else {
+		err = cmp.Or(r.failure, err)
 	}
-	if err := r.checkAddresses(ctx, all); err != nil {
-		return r.result, fmt.Errorf("nothing was changed: %w", err)
-	}
-	r.pending = slices.Clone(all)
-	err = r.loop(ctx)
 	r.commands.Wait()
-	err = cmp.Or(r.failure, err)
-	if !r.hasBegun {
-		return r.result, err
+	if !r.hasBegun && err != nil {
+		return Result{}, err
 	}
-	if err != nil {
-		r.releaseServers(context.WithoutCancel(ctx))
-	}
-	r.result.Remaining = slices.DeleteFunc(all, func(address string) bool {
-		return slices.Contains(r.result.Restarted, address) || slices.Contains(r.result.Skipped, address)
-	})
-	return r.result, err
+	r.finish(context.WithoutCancel(ctx), err)
+	return r.result(), err
 }
 
-func (r *roller) checkAddresses(ctx context.Context, addresses []string) error {
-	if r.CheckAddress == nil {
-		return nil
-	}
-	for _, address := range addresses {
-		if err := r.CheckAddress(ctx, address); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// restartOrder returns the upstream's addresses: first those that an earlier roll has left, then those that are not available anyway.
-func restartOrder(u *idle.UpstreamUsage) []string {
-	var left, unavailable, others []string
-	for i := range u.Servers {
-		switch s := &u.Servers[i]; {
-		case s.Removed && len(s.Nodes) == 0:
-		case markerOf(s).rollID != "":
-			left = append(left, s.Address)
-		case !isAvailable(s):
-			unavailable = append(unavailable, s.Address)
-		default:
-			others = append(others, s.Address)
-		}
-	}
-	return slices.Concat(left, unavailable, others)
-}
-
+// loop runs until all jobs have ended. It returns an error only if the roll can do nothing more.
 func (r *roller) loop(ctx context.Context) error {
 	succeededAt := time.Now()
-	for len(r.jobs) > 0 || (len(r.pending) > 0 && r.failure == nil) {
+	for len(r.jobs) > 0 || (r.failure == nil && (len(r.pending) > 0 || r.whyHold() != "")) {
 		err := r.step(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -145,6 +122,7 @@ func (r *roller) loop(ctx context.Context) error {
 			return errInterrupted
 		case err == nil || errors.Is(err, errUsageOutdated):
 			succeededAt = time.Now()
+			r.reportProgress(ctx)
 		case !isTemporary(err) || time.Since(succeededAt) > maxOutage:
 			return err
 		}
@@ -158,45 +136,64 @@ func (r *roller) loop(ctx context.Context) error {
 // step reads the usage and acts on it. It never assumes that a write has taken effect; the next step finds that out.
 func (r *roller) step(ctx context.Context) error {
 	r.hasAdvanced = false
-	r.usageRequestedAt = time.Now()
 	id := ""
 	if r.hasBegun {
 		id = r.id
 	}
-	u, err := r.upstream.Usage(ctx, "", id)
+	v, err := r.read(ctx, id)
 	if err != nil {
 		return err
 	}
-	if hasNoNodeViews(&u) {
+	if slices.ContainsFunc(v.upstreams, hasNoNodeViews) {
 		return &TemporaryError{Err: errNoServingNode}
 	}
-	r.noteAdminStates(&u)
-	r.noteWithdrawals(&u)
-	r.startJobs(&u)
+	r.noteAdminStates(v)
+	r.noteWithdrawals(v)
+	if r.hasBegun {
+		r.misses.observe(v)
+		r.watch.observe(v)
+		r.judge()
+	}
+	r.startJobs(v)
 	for _, j := range slices.Clone(r.jobs) {
 		if r.failure != nil && j.phase < restarting {
-			j.cancel()
+			j.enter(restoring)
 		}
-		if err := r.advanceJob(ctx, j, &u); err != nil {
+		if err := r.advanceJob(ctx, j, v); err != nil {
 			return err
 		}
 	}
-	if r.failure != nil || len(r.pending) == 0 || len(r.jobs) >= r.Parallel {
+	if r.failure != nil || len(r.jobs) >= r.Parallel {
 		return nil
 	}
-	return r.failIfPermanent(r.claimNext(ctx, &u))
+	if len(r.pending) > 0 && (r.isReverting || r.watch.whySuspect() == "") { // the next drain may overlap the minimum watch
+		return r.failIfPermanent(r.claimNext(ctx, v))
+	}
+	if reason := r.whyHold(); reason != "" && len(r.jobs) == 0 {
+		r.waits.waiting(r.Upstream, reason)
+	}
+	return nil
 }
 
-func (r *roller) advanceJob(ctx context.Context, j *job, u *idle.UpstreamUsage) error {
-	var jobErr error
-	if j.phase != ended {
-		jobErr = j.advance(ctx, u)
+// whyHold returns why the roll may neither run another command nor end, or "".
+func (r *roller) whyHold() string {
+	if r.isReverting {
+		return ""
 	}
+	return cmp.Or(r.watch.whySuspect(), r.watch.whyTooEarly())
+}
+
+func (r *roller) advanceJob(ctx context.Context, j *job, v *snapshot) error {
+	jobErr := j.advance(ctx, v)
 	if err := r.failIfPermanent(jobErr); err != nil {
 		return err
 	}
+	if jobErr != nil {
+		j.unit.phase = rollreport.ServerFailed
+		j.unit.reason = cmp.Or(j.unit.reason, jobErr.Error())
+	}
 	if jobErr != nil || j.phase == ended {
-		r.jobs = slices.DeleteFunc(r.jobs, func(other *job) bool { return other == j })
+		r.jobs = without(r.jobs, j)
 		r.lastJobEndedAt = time.Now()
 	}
 	return nil
@@ -213,61 +210,42 @@ func (r *roller) failIfPermanent(err error) error {
 
 func (r *roller) fail(err error) { r.failure = cmp.Or(r.failure, err) }
 
-func (r *roller) skip(address, reason string) {
-	r.Progress(address + ": skipped, because " + reason)
-	r.result.Skipped = append(r.result.Skipped, address)
+// startJobs starts the jobs of the units that claimNext has marked.
+func (r *roller) startJobs(v *snapshot) {
+	for _, u := range slices.Clone(r.pending) {
+		if slices.ContainsFunc(u.members, func(m *member) bool { return r.holds(v, m) }) {
+			r.take(u)
+			if !u.isPrepared { // it still has the marker of its first job
+				r.prepare(v, u)
+			}
+			r.startJob(v, u)
+		}
+	}
+}
+
+// holds reports whether a member has the marker of this roll.
+func (r *roller) holds(v *snapshot, m *member) bool {
+	s := v.servers[m.target]
+	return s != nil && markerOf(s).rollID == r.id
+}
+
+// take removes a unit from the pending ones.
+func (r *roller) take(u *unit) {
+	r.pending = without(r.pending, u)
+	if !r.isReverting {
+		r.units = append(without(r.units, u), u)
+	}
 	r.hasAdvanced = true
 }
 
-// noteAdminStates records the servers that this roll has not restored.
-func (r *roller) noteAdminStates(u *idle.UpstreamUsage) {
-	for i := range u.Servers {
-		s := &u.Servers[i]
-		if id := markerOf(s).rollID; id == r.id || id == stoppedRollID {
-			r.result.AdminStates[s.Address] = s.AdminState
-		} else {
-			delete(r.result.AdminStates, s.Address)
-		}
-	}
-}
-
-// noteWithdrawals records which servers discovery has withdrawn and listed again. A withdrawn one goes last, which gives it time to return.
-func (r *roller) noteWithdrawals(u *idle.UpstreamUsage) {
-	for i := range u.Servers {
-		switch s := &u.Servers[i]; {
-		case !s.Removed && r.wasWithdrawn[s.Address]:
-			r.hasReturned[s.Address] = true
-		case s.Removed && !r.wasWithdrawn[s.Address]:
-			r.wasWithdrawn[s.Address] = true
-			if at := slices.Index(r.pending, s.Address); at >= 0 && markerOf(s).rollID == "" {
-				r.pending = append(slices.Delete(r.pending, at, at+1), s.Address)
-			}
-		}
-	}
-}
-
-// startJobs starts the jobs of the servers that claimNext has marked.
-func (r *roller) startJobs(u *idle.UpstreamUsage) {
-	for i := range u.Servers {
-		s := &u.Servers[i]
-		if markerOf(s).rollID != r.id {
-			continue
-		}
-		if at := slices.Index(r.pending, s.Address); at >= 0 {
-			r.pending = slices.Delete(r.pending, at, at+1)
-			r.jobs = append(r.jobs, r.newJob(s))
-		}
-	}
-}
-
-// claimNext drains the next server, if the upstream can spare it.
-func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
-	waiting, err := r.checkRivals(u)
+// claimNext drains the first address of the next unit, if all upstreams can spare that unit. Its job drains the others.
+func (r *roller) claimNext(ctx context.Context, v *snapshot) error {
+	waiting, err := r.checkRivals(v)
 	if err != nil {
 		return err
 	}
 	if waiting != "" {
-		r.rivalWaits.waiting(u.Name, waiting)
+		r.waits.waiting(r.Upstream, waiting)
 		return nil
 	}
 	if !r.hasBegun { // the next poll shows whether the caller may run a roll
@@ -275,86 +253,69 @@ func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
 		r.hasAdvanced = true
 		return nil
 	}
-	address := r.pending[0]
-	s := u.Server(address)
-	switch reason := r.whySkip(s); {
-	case reason != "":
-		r.pending = r.pending[1:]
-		r.skip(address, reason)
-	case len(s.Nodes) == 0:
-		return errNoServingNode
-	case canSpare(u, s):
-		claim := AdminState{State: "drain", Reason: marker{rollID: r.id, former: markerOf(s).former}.String()}
-		if s.AdminState == "down" {
-			claim.State = "down"
-		}
-		return r.setAdminState(ctx, u, address, claim)
-	case len(r.jobs) == 0 && time.Since(r.lastJobEndedAt) > availabilityTimeout:
-		return fmt.Errorf("%s is the last available server of upstream %q; add or restore another one first", address, u.Name)
+	if !r.orderByUse(v) {
+		return nil
 	}
+	if err := r.requireReports(ctx); err != nil {
+		return err
+	}
+	u := r.pending[0]
+	r.addNewMembers(v, u)
+	if reason := r.prepare(v, u); reason != "" {
+		r.take(u)
+		r.addJob(u, restoring).skip(reason)
+		return nil
+	}
+	if upstream := v.upstreamInNeed(u); upstream != "" {
+		if len(r.jobs) == 0 && time.Since(r.lastJobEndedAt) > availabilityTimeout {
+			return lastServerError(u, upstream)
+		}
+		return nil
+	}
+	for _, m := range u.heldMembers() {
+		if isPresent(v.servers[m.target]) {
+			return r.mark(ctx, v, m, draining.adminState(m))
+		}
+	}
+	r.take(u) // an address that no node has cannot be marked
+	r.startJob(v, u)
 	return nil
 }
 
-// whySkip returns why a server, which is nil if it no longer exists, is not restarted, or "".
-func (r *roller) whySkip(s *idle.ServerUsage) string {
-	switch {
-	case s == nil || (s.Removed && len(s.Nodes) == 0):
-		return "it has left the upstream"
-	case markerOf(s).rollID != "": // an earlier roll may be the cause of its state
-	case s.Removed && !r.hasReturned[s.Address]:
-		return "discovery has withdrawn it"
-	case len(s.Nodes) > 0 && len(nodesWithout(s, stateDown)) == 0:
-		return "it is down"
-	}
-	return ""
+// mark gives a member an admin state with the marker of this roll.
+func (r *roller) mark(ctx context.Context, v *snapshot, m *member, state string) error {
+	reason := marker{rollID: r.id, former: markerOf(v.servers[m.target]).former}.String()
+	return r.setAdminState(ctx, v, m.target, AdminState{State: state, Reason: reason})
 }
 
 // errUsageOutdated ends a step that wants to write a second time.
 var errUsageOutdated = errors.New("the usage is outdated")
 
-// setAdminState changes a server unless the upstream has changed since u was read.
-func (r *roller) setAdminState(ctx context.Context, u *idle.UpstreamUsage, address string, state AdminState) error {
-	etag := u.ETag
-	if etag == "" {
+// setAdminState changes a server unless its upstream has changed since v was read.
+func (r *roller) setAdminState(ctx context.Context, v *snapshot, t target, state AdminState) error {
+	if v.isOutdated {
 		return errUsageOutdated
 	}
-	u.ETag = ""
-	if err := r.upstream.SetAdminState(ctx, address, state, etag); err != nil {
-		return fmt.Errorf("cannot change the admin state of %s: %w", address, err)
+	v.isOutdated = true
+	if err := r.cluster.SetAdminState(ctx, t.upstream, t.address, state, v.upstream(t.upstream).ETag); err != nil {
+		return fmt.Errorf("cannot change the admin state of %s: %w", t.address, err)
 	}
-	r.result.AdminStates[address] = state.State
+	r.leftStates[t] = state.State
 	if !markerPattern.MatchString(state.Reason) {
-		delete(r.result.AdminStates, address)
+		delete(r.leftStates, t)
 	}
 	r.hasAdvanced = true
 	return nil
 }
 
-func (r *roller) startCommand(ctx context.Context, address string) <-chan error {
-	result := make(chan error, 1)
-	r.commands.Go(func() { result <- r.Restart(ctx, address) })
-	return result
-}
-
-// releaseServers marks the servers that this roll leaves, so that the next one takes them over at once. If that fails, the next one
-// waits for abandonedAfter instead.
-func (r *roller) releaseServers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
-	defer cancel()
-	for {
-		u, err := r.upstream.Usage(ctx, "", "")
-		if err != nil {
-			return
-		}
-		r.noteAdminStates(&u)
-		i := slices.IndexFunc(u.Servers, func(s idle.ServerUsage) bool { return markerOf(&s).rollID == r.id })
-		if i < 0 {
-			return
-		}
-		s := &u.Servers[i]
-		stopped := marker{rollID: stoppedRollID, former: markerOf(s).former}
-		if r.setAdminState(ctx, &u, s.Address, AdminState{State: s.AdminState, Reason: stopped.String()}) != nil {
-			return
+// noteAdminStates records the servers that this roll has not restored.
+func (r *roller) noteAdminStates(v *snapshot) {
+	clear(r.leftStates)
+	for t, s := range v.servers {
+		id := markerOf(s).rollID
+		isWithdrawn := id != "" && !isPresent(s) && v.upstream(t.upstream).HasDiscovery
+		if id == r.id || id == stoppedRollID || isWithdrawn {
+			r.leftStates[t] = s.AdminState
 		}
 	}
 }

@@ -61,6 +61,8 @@ type commandOptions struct {
 	diffExitCode             bool
 	ifNotExists              bool
 	untilGone, onlyAbsent    bool
+	allUpstreams             bool
+	ignoredNodes             []string
 	localDir                 string
 	requestID                string
 	changeReason             string
@@ -252,6 +254,15 @@ func (o *commandOptions) targets() map[string]any {
 		"--continue-on-timeout":  &o.roll.continueOnTimeout,
 		"--ready-timeout":        &o.roll.readyTimeout,
 		"--parallel":             &o.roll.parallel,
+		"--by":                   &o.roll.groupBy,
+		"--close-after":          &o.roll.closeAfter,
+		"--command-timeout":      &o.roll.commandTimeout,
+		"--revert-command":       &o.roll.revertCommand,
+		"--resume":               &o.roll.resume,
+		"--no-watch":             &o.roll.skipsWatch,
+		"--watch-4xx":            &o.roll.watches4xx,
+		"--all-upstreams":        &o.allUpstreams,
+		"--ignore-node":          &o.ignoredNodes,
 		"--close-location":       o.addClosedLocation,
 
 		"--role":          &o.role,
@@ -350,16 +361,24 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 	case *[]string:
 		*target = append(*target, value)
 	case **time.Duration:
-		if n, err := strconv.Atoi(value); err == nil && n >= 0 {
-			value += "s" // a bare number means seconds, as in the configuration
-		}
-		d, err := time.ParseDuration(value)
-		if err != nil || d < 0 {
-			return nil, fmt.Errorf("invalid duration %q for %s; use a value such as 2s", value, name)
+		d, err := parseOptionDuration(name, value)
+		if err != nil {
+			return nil, err
 		}
 		*target = &d
 	}
 	return rest, nil
+}
+
+func parseOptionDuration(name, value string) (time.Duration, error) {
+	if n, err := strconv.Atoi(value); err == nil && n >= 0 {
+		value += "s" // a bare number means seconds, as in the configuration
+	}
+	d, err := time.ParseDuration(value)
+	if err != nil || d < 0 {
+		return 0, fmt.Errorf("invalid duration %q for %s; use a value such as 2s", value, name)
+	}
+	return d, nil
 }
 
 // connect creates the client for the named command: for the servers, if any are given, and otherwise for the control socket.

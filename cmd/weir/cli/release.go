@@ -24,7 +24,7 @@ type releaseOptions struct {
 // releaseSubcommands returns the subcommands of `weir release`.
 func releaseSubcommands() []subcommand {
 	write := []string{"--request", "--reason"}
-	drain := []string{"--until-idle", "--timeout"}
+	drain := []string{"--until-idle", "--timeout", "--ignore-node"}
 	change := func(action, summary string) subcommand {
 		return subcommand{action, "UPSTREAM", summary, 1, 1, write, func(ctx context.Context, e *commandInvocation) error {
 			s, err := release.ActionEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "action": action})
@@ -69,13 +69,19 @@ func (o *releaseOptions) spec(upstream string) (s release.Spec, err error) {
 			return s, fmt.Errorf("invalid value %q for --min-requests; use a number of at least 1", text)
 		}
 	}
+	s.LatencyRatio, err = o.parseLatencyRatio()
+	return s, err
+}
+
+// parseLatencyRatio returns the value of --latency-ratio, or 0.
+func (o *releaseOptions) parseLatencyRatio() (ratio float64, err error) {
 	for _, text := range o.latencyRatio {
-		s.LatencyRatio, err = strconv.ParseFloat(text, 64)
-		if err != nil || !(s.LatencyRatio >= 1 && s.LatencyRatio <= 1000) {
-			return s, fmt.Errorf("invalid value %q for --latency-ratio; use a number from 1 to 1000, such as 1.5", text)
+		ratio, err = strconv.ParseFloat(text, 64)
+		if err != nil || !(ratio >= 1 && ratio <= 1000) {
+			return 0, fmt.Errorf("invalid value %q for --latency-ratio; use a number from 1 to 1000, such as 1.5", text)
 		}
 	}
-	return s, nil
+	return ratio, nil
 }
 
 func startRelease(ctx context.Context, e *commandInvocation) error {
@@ -92,8 +98,9 @@ func startRelease(ctx context.Context, e *commandInvocation) error {
 	if err := e.checkReleaseCanDrain(ctx); err != nil {
 		return err
 	}
+	spec.IgnoreNodes = e.opts.ignoredNodes
 	s, err := release.StartEndpoint.Send(ctx, e.client, nil, spec)
-	return e.printRelease(&s, err)
+	return e.printRelease(&s, explainUnknownName(err, "ignore_nodes", "--ignore-node"))
 }
 
 func promoteRelease(ctx context.Context, e *commandInvocation) error {
@@ -107,8 +114,11 @@ func promoteRelease(ctx context.Context, e *commandInvocation) error {
 	if d := e.opts.drainTimeout; d != nil {
 		params["timeout_ms"] = strconv.FormatInt(d.Milliseconds(), 10)
 	}
+	if nodes := e.opts.ignoredNodes; len(nodes) > 0 {
+		params["ignore_nodes"] = strings.Join(nodes, ",")
+	}
 	s, err := release.ActionEndpoint.Call(ctx, e.client, params)
-	return e.printRelease(&s, err)
+	return e.printRelease(&s, explainUnknownName(err, "ignore_nodes", "--ignore-node"))
 }
 
 // checkReleaseCanDrain returns an error if an older weir would ignore --until-idle, and so end the sessions.

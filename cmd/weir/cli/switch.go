@@ -32,7 +32,10 @@ func switchState(option string) (isOn, isClear bool) {
 	if isOn, ok := parseSwitchValue(value); ok {
 		return isOn, true
 	}
-	offUnlessTrue := []string{"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json"}
+	offUnlessTrue := []string{
+		"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json",
+		"--no-watch", "--resume", "--all-upstreams",
+	}
 	return !slices.Contains(offUnlessTrue, name), false
 }
 

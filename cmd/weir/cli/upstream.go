@@ -20,17 +20,19 @@ func upstreamSubcommands() []subcommand {
 	return []subcommand{
 		{"list", "[UPSTREAM]", "List servers with their state and their use by all nodes", 0, 1, optionsForReadCommands(), listUpstreams},
 		{"add", "UPSTREAM ADDRESS [PARAMETER]...", "Add a server", 2, -1, append(optionsForWritesWithReason(), ifNotExistsOption), addServer},
-		{"set", "UPSTREAM SERVER PARAMETER...", "Change a server's parameters", 3, -1, optionsForWritesWithReason(), setServerParams},
+		{"set", "UPSTREAM SERVER PARAMETER...", "Change a server's parameters", 3, -1, restoreOptionNames(), setServerParams},
 		{"drain", "UPSTREAM SERVER", "Send a server only the requests of its sticky sessions", 2, 2, drainOptionNames(), drainServer},
 		{"roll", "UPSTREAM -- COMMAND...", "Restart all servers in turn, each once it is idle", 2, -1, rollOptionNames(), rollUpstream},
 		{"down", "UPSTREAM SERVER", "Stop sending requests to a server", 2, 2, optionsForWritesWithReason(), adminStateHandler("down")},
-		{"up", "UPSTREAM SERVER", "Enable a server, even if it is configured as down", 2, 2, optionsForWritesWithReason(), adminStateHandler("up")},
+		{"up", "UPSTREAM SERVER", "Enable a server, even if it is configured as down", 2, 2, restoreOptionNames(), adminStateHandler("up")},
 		{"remove", "UPSTREAM SERVER", "Remove a server", 2, 2, optionsForWritesWithReason(), removeServer},
 		{"reset", "UPSTREAM [SERVER]", "Discard runtime changes and use the configuration file", 0, 2, resetOptionNames(), resetUpstream},
 		{"history", "[UPSTREAM]", "List recent runtime changes", 0, 1, optionsForReadCommands(), showUpstreamHistory},
 		{"undo", "CHANGE", "Undo a change, by its number in the history", 1, 1, optionsForWritesWithReason(), undoChange},
 	}
 }
+
+func restoreOptionNames() []string { return append(optionsForWritesWithReason(), "--all-upstreams") }
 
 func listUpstreams(ctx context.Context, e *commandInvocation) (err error) {
 	list := make([]servers.Upstream, 1)
@@ -186,6 +188,10 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 		}
 		words = append(words, word)
 	}
+	restores := edit.AdminState != nil && slices.Contains([]string{"none", "up"}, *edit.AdminState)
+	if e.opts.allUpstreams && (!restores || len(words) > 0) {
+		return &usageError{"--all-upstreams applies only to admin_state=none and admin_state=up"}
+	}
 	var err error
 	edit.Parameters, err = config.ParseParams(words)
 	if err != nil {
@@ -195,6 +201,9 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 		e.client.Reason = "" // it is in the body
 	}
 	o, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
+	if err == nil && restores {
+		err = e.setInOtherUpstreams(ctx, *edit.AdminState)
+	}
 	return e.printChangeResult(o, err, "upstream %s: server %s changed", e.args[0], e.args[1])
 }
 
@@ -203,6 +212,9 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 func adminStateHandler(kind string) func(context.Context, *commandInvocation) error {
 	return func(ctx context.Context, e *commandInvocation) error {
 		o, err := e.setAdminState(ctx, kind)
+		if err == nil {
+			err = e.setInOtherUpstreams(ctx, kind)
+		}
 		return e.printChangeResult(o, err, "upstream %s: server %s set to %s", e.args[0], e.args[1], kind)
 	}
 }

@@ -2,21 +2,20 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/roll"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 func drainOptionNames() []string {
-	return append(optionsForWritesWithReason(), "--until-idle", "--until-gone", "--timeout")
+	return append(optionsForWritesWithReason(), "--until-idle", "--until-gone", "--timeout", "--ignore-node", "--all-upstreams")
 }
 
 // defaultIdleTimeout is how long a command waits for a server to become idle, unless twice the required idle time is longer.
@@ -25,42 +24,179 @@ const defaultIdleTimeout = 15 * time.Minute
 // drainServer implements `weir upstream drain`.
 func drainServer(ctx context.Context, e *commandInvocation) error {
 	if e.opts.untilIdle == nil {
-		if e.opts.drainTimeout != nil {
-			return &usageError{"--timeout requires --until-idle"}
-		}
-		return adminStateHandler("drain")(ctx, e)
+		return drainWithoutWait(ctx, e)
 	}
 	options, err := e.idleWaitOptions()
 	if err != nil {
 		return err
 	}
-	upstream := &remoteUpstream{client: e.client, name: e.args[0]}
-	server := e.args[1]
-	usage, err := upstream.Usage(ctx, server, "") // first, so that nothing changes if weir is too old for the wait
+	cluster := remoteCluster{client: e.client}
+	upstream, server := e.args[0], e.args[1]
+	usage, err := cluster.Usage(ctx, upstream, server, "") // first, so that nothing changes if weir is too old for the wait
 	if err != nil {
 		return err
 	}
+	related, err := e.relatedToDrain(ctx, &usage, options.Progress)
+	if err != nil {
+		return err
+	}
+	e.warnBeforeWait(&usage, related, options.Progress)
 	result, err := e.setAdminState(ctx, "drain")
 	if err != nil {
 		return err
 	}
-	options.Progress(fmt.Sprintf("upstream %s: server %s set to drain", upstream.name, server))
-	for _, s := range usage.Servers {
-		if len(s.OtherUpstreams) > 0 {
-			options.Progress(roll.OtherUpstreamsWarning(&s))
-		}
+	options.Progress(fmt.Sprintf("upstream %s: server %s set to drain", upstream, server))
+	if err := e.drainRelated(ctx, related, options.Progress); err != nil {
+		return err
 	}
 	ctx, stop := e.untilInterrupted(ctx)
 	defer stop()
-	if err := roll.AwaitIdle(ctx, upstream, server, options); err != nil {
+	if err := roll.AwaitIdle(ctx, cluster, upstream, server, related, options); err != nil {
 		return fmt.Errorf("%w; the drain was not undone", err)
 	}
-	return e.printChangeResult(result, nil, "upstream %s: server %s has been idle for %v", upstream.name, server, options.UntilIdle)
+	return e.printChangeResult(result, nil, "upstream %s: server %s has been idle for %v", upstream, server, options.UntilIdle)
+}
+
+func drainWithoutWait(ctx context.Context, e *commandInvocation) error {
+	switch {
+	case e.opts.drainTimeout != nil:
+		return &usageError{"--timeout requires --until-idle"}
+	case len(e.opts.ignoredNodes) > 0:
+		return &usageError{"--ignore-node requires --until-idle"}
+	}
+	print := e.progressPrinter()
+	usage, err := e.usageForPlainDrain(ctx)
+	if err != nil {
+		return err
+	}
+	related, err := e.relatedToDrain(ctx, &usage, print)
+	if err != nil {
+		return err
+	}
+	result, err := e.setAdminState(ctx, "drain")
+	if err == nil {
+		err = e.drainRelated(ctx, related, print)
+	}
+	return e.printChangeResult(result, err, "upstream %s: server %s set to drain", e.args[0], e.args[1])
+}
+
+// usageForPlainDrain returns the usage of the named server, or none if the drain cannot concern other addresses. The usage waits for nodes
+// that do not respond, which a drain of a literal address need not do.
+func (e *commandInvocation) usageForPlainDrain(ctx context.Context) (idle.UpstreamUsage, error) {
+	cluster := remoteCluster{client: e.client}
+	if e.opts.allUpstreams {
+		return cluster.Usage(ctx, e.args[0], e.args[1], "")
+	}
+	u, _ := servers.GetEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0]}) // the change reports any error
+	mayBeDualStack := func(s servers.Server) bool {
+		return slices.ContainsFunc(s.Peers, func(p servers.Peer) bool { return roll.IsIPv6(p.Addr) }) && len(s.Peers) > 1
+	}
+	if !slices.ContainsFunc(u.Servers, mayBeDualStack) {
+		return idle.UpstreamUsage{}, nil
+	}
+	usage, _ := cluster.Usage(ctx, e.args[0], e.args[1], "")
+	return usage, nil
+}
+
+// relatedToDrain returns the further addresses that a drain of the named server covers.
+func (e *commandInvocation) relatedToDrain(ctx context.Context, named *idle.UpstreamUsage, print func(string)) (covered []roll.Related, err error) {
+	related, err := roll.FindRelated(ctx, remoteCluster{client: e.client}, named, e.opts.allUpstreams)
+	for _, r := range related {
+		switch {
+		case r.IsDisabled:
+			covered = append(covered, r)
+		case roll.IsIPv6(r.Partner) && e.opts.untilIdle == nil: // a site may drain only IPv6 on purpose
+			print(fmt.Sprintf("upstream %s: the backend still gets new clients at %s; drain that address to cover both", r.Upstream, r.Address))
+		case r.IsLastAvailable && r.Upstream == named.Name:
+			print(fmt.Sprintf("%s: warning: its other address %s is not drained, because no other server is available", r.Partner, r.Address))
+		case r.IsLastAvailable:
+			return nil, fmt.Errorf("nothing was changed: %s is the last available server of upstream %q", r.Address, r.Upstream)
+		default:
+			covered = append(covered, r)
+		}
+	}
+	return covered, err
+}
+
+func (e *commandInvocation) warnBeforeWait(named *idle.UpstreamUsage, related []roll.Related, print func(string)) {
+	warnings := []string{roll.HashWarning(named)}
+	for _, r := range related {
+		warnings = append(warnings, r.HashWarning)
+	}
+	for _, s := range named.Servers {
+		if len(s.OtherUpstreams) > 0 && !e.opts.allUpstreams {
+			warnings = append(warnings, roll.OtherUpstreamsWarning(s.Address, s.OtherUpstreams))
+		}
+	}
+	for _, warning := range slices.Compact(warnings) {
+		if warning != "" {
+			print(warning)
+		}
+	}
+}
+
+// drainRelated drains addresses. The reason of a backend's other address makes weir restore it together with the named one.
+func (e *commandInvocation) drainRelated(ctx context.Context, related []roll.Related, print func(string)) error {
+	for _, r := range related {
+		if r.IsDisabled {
+			continue
+		}
+		edit := servers.ServerEdit{AdminState: new("drain"), Reason: e.opts.changeReason, UntilGone: e.opts.untilGone}
+		line := fmt.Sprintf("upstream %s: server %s set to drain", r.Upstream, r.Address)
+		if r.Partner != "" {
+			edit.Reason = idle.DrainedWithReason(r.Partner)
+			line += ", as the other address of " + r.Partner
+		}
+		if err := e.editRelated(ctx, r, edit); err != nil {
+			return err
+		}
+		print(line)
+	}
+	return nil
+}
+
+func (e *commandInvocation) editRelated(ctx context.Context, r roll.Related, edit servers.ServerEdit) error {
+	client := *e.client
+	client.RequestID = "" // it stands for the change of the named server; a repetition of this one is harmless
+	client.Reason = ""    // it is in the body
+	if _, err := servers.EditEndpoint.Send(ctx, &client, admin.Params{"upstream": r.Upstream, "server": r.Address}, edit); err != nil {
+		return fmt.Errorf("%s was changed, but not %s in upstream %q: %w", e.args[1], r.Address, r.Upstream, err)
+	}
+	return nil
+}
+
+// setInOtherUpstreams gives the named server an admin state in the other upstreams too, if --all-upstreams asks for that. It is the way back
+// from a drain with that option.
+func (e *commandInvocation) setInOtherUpstreams(ctx context.Context, state string) error {
+	if !e.opts.allUpstreams {
+		return nil
+	}
+	cluster := remoteCluster{client: e.client}
+	named, err := cluster.Usage(ctx, e.args[0], e.args[1], "")
+	if err != nil {
+		return err
+	}
+	related, err := roll.FindRelated(ctx, cluster, &named, true)
+	if err != nil {
+		return err
+	}
+	print := e.progressPrinter()
+	for _, r := range related {
+		isCovered := r.Partner == "" || idle.IsDrainedWith(r.AdminStateReason, r.Partner)
+		if !isCovered {
+			continue
+		}
+		if err := e.editRelated(ctx, r, servers.ServerEdit{AdminState: &state, Reason: e.opts.changeReason}); err != nil {
+			return err
+		}
+		print(fmt.Sprintf("upstream %s: server %s set to %s", r.Upstream, r.Address, state))
+	}
+	return nil
 }
 
 // idleWaitOptions returns the values of --until-idle, which must be set, and --timeout.
 func (e *commandInvocation) idleWaitOptions() (roll.WaitOptions, error) {
-	o := roll.WaitOptions{UntilIdle: *e.opts.untilIdle}
+	o := roll.WaitOptions{UntilIdle: *e.opts.untilIdle, IgnoreNodes: e.opts.ignoredNodes, Progress: e.progressPrinter()}
 	if o.UntilIdle > idle.MaxDuration {
 		return o, &usageError{fmt.Sprintf("--until-idle must be at most %v", idle.MaxDuration)}
 	}
@@ -68,8 +204,17 @@ func (e *commandInvocation) idleWaitOptions() (roll.WaitOptions, error) {
 	if e.opts.drainTimeout != nil {
 		o.Timeout = *e.opts.drainTimeout
 	}
-	o.Progress = func(line string) { fmt.Fprintln(e.progressOutput(), escapeUnprintable(line)) }
 	return o, nil
+}
+
+// progressPrinter returns a function that prints a line of progress. It is safe for concurrent use.
+func (e *commandInvocation) progressPrinter() func(line string) {
+	var mu sync.Mutex
+	return func(line string) {
+		mu.Lock()
+		defer mu.Unlock()
+		fmt.Fprintln(e.progressOutput(), escapeUnprintable(line))
+	}
 }
 
 // progressOutput returns where progress goes: not into a JSON result.
@@ -78,52 +223,4 @@ func (e *commandInvocation) progressOutput() io.Writer {
 		return e.errOut
 	}
 	return e.out
-}
-
-// remoteUpstream implements roll.Upstream with the admin API.
-type remoteUpstream struct {
-	client *control.Client
-	name   string
-}
-
-// upstreamRequestTimeout limits one request of a remoteUpstream, so that a hung weir does not outlast --timeout by much.
-const upstreamRequestTimeout = 15 * time.Second
-
-// Usage implements roll.Upstream.
-func (u *remoteUpstream) Usage(ctx context.Context, server, rollID string) (idle.UpstreamUsage, error) {
-	ctx, cancel := context.WithTimeout(ctx, upstreamRequestTimeout)
-	defer cancel()
-	usage, err := servers.UsageEndpoint.Call(ctx, u.client, admin.Params{"upstream": u.name, "server": server, "roll": rollID})
-	return usage, explainOldVersionError(markIfTemporary(err))
-}
-
-// SetAdminState implements roll.Upstream.
-func (u *remoteUpstream) SetAdminState(ctx context.Context, address string, state roll.AdminState, etag string) error {
-	ctx, cancel := context.WithTimeout(ctx, upstreamRequestTimeout)
-	defer cancel()
-	client := *u.client
-	client.IfMatch = etag
-	edit := servers.ServerEdit{AdminState: &state.State, Reason: state.Reason}
-	_, err := servers.EditEndpoint.Send(ctx, &client, admin.Params{"upstream": u.name, "server": address}, edit)
-	return markIfTemporary(err)
-}
-
-// Connect implements roll.Upstream.
-func (u *remoteUpstream) Connect(ctx context.Context, address string) (idle.Connection, error) {
-	ctx, cancel := context.WithTimeout(ctx, upstreamRequestTimeout)
-	defer cancel()
-	conn, err := servers.ConnectionEndpoint.Call(ctx, u.client, admin.Params{"upstream": u.name, "server": address})
-	return conn, markIfTemporary(err)
-}
-
-// markIfTemporary wraps err in a roll.TemporaryError unless weir has refused the request for good.
-func markIfTemporary(err error) error {
-	refusal, isRefusal := errors.AsType[*admin.Error](err)
-	if err == nil {
-		return nil
-	}
-	if isRefusal && refusal.HTTPStatus() < http.StatusInternalServerError && refusal.Code != admin.PreconditionFailed {
-		return err
-	}
-	return &roll.TemporaryError{Err: err}
 }

@@ -1,8 +1,45 @@
 package cli
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"unicode/utf8"
 )
+
+func TestSplitCommand(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"  ./deploy\t{host}  v1 ":   `["./deploy" "{host}" "v1"] <nil>`,
+		`ssh {host} 'a "b" && c'`:   `["ssh" "{host}" "a \"b\" && c"] <nil>`,
+		`a"b c"d '' $HOME \ "it's"`: `["ab cd" "" "$HOME" "\\" "it's"] <nil>`,
+		`a 'b`:                      `[] a quote is not closed`,
+		" ":                         `[] it is empty`,
+	} {
+		words, err := splitCommand(text)
+		if got := fmt.Sprintf("%q %v", words, err); got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
+func FuzzSplitCommand(f *testing.F) {
+	f.Add(`ssh {host} 'a "b"' "it's"`)
+	f.Fuzz(func(t *testing.T, text string) {
+		words, err := splitCommand(text)
+		if err != nil || !utf8.ValidString(text) {
+			return
+		}
+		quoted := ""
+		for _, word := range words {
+			quoted += " '" + strings.ReplaceAll(word, "'", `'"'"'`) + "'"
+		}
+		if again, err := splitCommand(quoted); err != nil || !slices.Equal(again, words) {
+			t.Errorf("%q has become %q, %v", words, again, err)
+		}
+	})
+}
 
 func TestExpandPlaceholders(t *testing.T) {
 	t.Parallel()

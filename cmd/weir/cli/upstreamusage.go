@@ -69,15 +69,19 @@ func lastUsedText(s *idle.Stats) string {
 	return s.LastUsed.Local().Format(time.DateTime)
 }
 
+func stickyMissesText(byCause map[string]uint64) string {
+	var counts []string
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		counts = append(counts, cause+" "+strconv.FormatUint(byCause[cause], 10))
+	}
+	return strings.Join(counts, ", ")
+}
+
 // writeUsageNotes writes what the table of servers lacks: the sticky misses, and the nodes whose figures are missing.
 func writeUsageNotes(w io.Writer, usage []idle.UpstreamUsage) {
 	for _, u := range usage {
-		var counts []string
-		for _, cause := range slices.Sorted(maps.Keys(u.StickyMisses)) {
-			counts = append(counts, cause+" "+strconv.FormatUint(u.StickyMisses[cause], 10))
-		}
-		if len(counts) > 0 {
-			fmt.Fprintln(w, escapeUnprintable(u.Name+": sticky misses: "+strings.Join(counts, ", ")))
+		if len(u.StickyMisses) > 0 {
+			fmt.Fprintln(w, escapeUnprintable(u.Name+": sticky misses: "+stickyMissesText(u.StickyMisses)))
 		}
 	}
 	switch {

@@ -15,7 +15,7 @@ func (e *upstreamEditor) drainedWith(name string) (ids []state.ServerID) {
 		address = peers[0].AddrText
 	}
 	for id, record := range e.committedEdits.AdminStates.All() {
-		if record.State == state.AdminStateDrain && record.Reason == idle.DrainedWithReason(address) {
+		if record.State == state.AdminStateDrain && idle.IsDrainedWith(record.Reason, address) {
 			ids = append(ids, id)
 		}
 	}
