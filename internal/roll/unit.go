@@ -217,9 +217,15 @@ func (r *roller) addNewMembers(v *snapshot, u *unit) {
 			continue
 		}
 		for _, m := range current.members {
-			if !u.has(m.target) {
+			if !u.has(m.target) && r.successors[m.backend] == "" {
 				u.members = append(u.members, m)
 			}
+		}
+	}
+	for _, other := range slices.Clone(r.pending) { // it has turned out to be a part of u
+		if other != u && !slices.ContainsFunc(other.members, func(m *member) bool { return !u.has(m.target) }) {
+			r.pending = without(r.pending, other)
+			r.units = without(r.units, other)
 		}
 	}
 	r.sortMembers(u)
