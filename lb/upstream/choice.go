@@ -75,7 +75,7 @@ func (p *Pool) chooseExcept(a *PickArgs, isExcluded func(*sharedPeer) bool) choi
 
 // isSubstitute reports whether other exists, and is no more of a last resort than c.
 func (p *Pool) isSubstitute(c, other *choice) bool {
-	if other.peer == nil || other.group != c.group {
+	if other.peer == nil || other.group != c.group || other.peer.priority != c.peer.priority {
 		return false
 	}
 	return p.isRemote(other.peer) == p.isRemote(c.peer) && other.peer.stateInputs.Ejected == c.peer.stateInputs.Ejected

@@ -93,7 +93,7 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 			c.Reason = ReasonPicked
 		case picked != nil && a.IsStickyTo(picked):
 			c.Reason = ReasonStickyToOtherPeer
-		case c.Peer.Backup && (picked == nil || !picked.Backup):
+		case c.Peer.Backup && (picked == nil || !picked.Backup || picked.priority < c.Peer.priority):
 			c.Reason = ReasonUnusedBackup
 		case remoteClosed && p.isRemote(c.Peer) && picked != nil && !p.isRemote(picked):
 			c.Reason = ReasonOtherLocality

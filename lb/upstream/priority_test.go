@@ -136,3 +136,14 @@ func TestAvoidingFailedPeersStaysWithinPriority(t *testing.T) {
 		t.Errorf("tried the backup peers %v, want priority 30 last", got)
 	}
 }
+
+func TestDryRunExplainsPriorities(t *testing.T) {
+	t.Parallel()
+	u := newPriorityUpstream(t, config.BalancingMethod{}, "app resolve service=http")
+	u.answer("10 1 80 a. 10.0.10.1; 20 1 80 b. 10.0.20.1; 30 9 80 c. 10.0.30.1; 30 1 80 d. 10.0.30.2")
+	u.setHealthOfSite(10, HealthUnhealthy)
+	_, list, err := u.Pool().CloneForDryRun().PickExplained(&PickArgs{})
+	if err != nil || list[1].Reason != ReasonPicked || list[2].Reason != ReasonUnusedBackup {
+		t.Errorf("got %v, %v", list, err)
+	}
+}
