@@ -23,12 +23,12 @@ func packageLayers() [][]string {
 		{"node/internal/arptable", "internal/host", "internal/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome", "internal/runas",
-			"internal/roll", "internal/suggest",
+			"internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{
 			"api/dashboard", "config", "discovery/dnstest", "internal/includes",
-			"internal/errorlog",
+			"internal/errorlog", "internal/roll",
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
 			"node/capability", "node/fdpass", "node/pidfile",
 		},

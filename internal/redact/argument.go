@@ -41,7 +41,7 @@ var (
 
 // isSettingParam matches the NAME of each parameter NAME=VALUE whose value is a setting.
 var isSettingParam = matcher(`\w*(zone|timeout|time|_size|_conns|_requests)|address|as|backlog|burst|by|create|datacenter|discovery|domain`,
-	`facility|from|gateway|grpc_service|hash|hmac|host|ip_family|issuer|levels|locality|lookup|match|max|mode|name|namespace|nxdomain`,
+	`facility|from|gateway|grpc_service|hash|hmac|host|ip_family|issuer|levels|locality|lookup|match|max|mode|name|namespace|nxdomain|priorities`,
 	`port|prefer|rate|role|route|samesite|search|service|severity|so_keepalive|source|state|syslog:server|type|weight`)
 
 const httpMethods = `GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|CONNECT|PURGE`

@@ -1,10 +1,14 @@
 package upstream
 
-import "github.com/weir-lb/weir/lb/sticky"
+import (
+	"net/netip"
+
+	"github.com/weir-lb/weir/lb/sticky"
+)
 
 // A backend is the process behind one or two peers. It is known by its address and port, in any upstream and however weir has found it.
-// A host name or SRV target with exactly one IPv4 and one IPv6 address is one backend with two peers. The addresses of any other name
-// may be separate machines, so each is a backend of its own.
+// A host name or SRV target with exactly one IPv4 and one IPv6 address is one backend with two peers, and so is such a pod. The
+// addresses of any other name may be separate machines, so each is a backend of its own.
 
 // isDualStack reports whether s has exactly one IPv4 and one IPv6 address.
 func (s *Server) isDualStack() bool {
@@ -14,6 +18,8 @@ func (s *Server) isDualStack() bool {
 // otherAddrText returns Peer.OtherAddrText for the peer of s at addr.
 func (s *Server) otherAddrText(addr Addr) string {
 	switch {
+	case s.otherAddr.IsValid():
+		return netip.AddrPortFrom(s.otherAddr, addr.AddrPort.Port()).String()
 	case !s.isDualStack():
 		return ""
 	case s.Addrs[0] == addr:

@@ -183,3 +183,16 @@ func TestServerIDsAreStable(t *testing.T) {
 		t.Errorf("the id of a server has changed: %#x", uint64(NewServerID("u", "10.0.0.1:80")))
 	}
 }
+
+func TestDualStackEndpointsAreOneBackend(t *testing.T) {
+	t.Parallel()
+	line := Server{Name: "web", ServerParams: config.DefaultServerParams()}
+	line.DNSQuery = config.Question{Host: "web", Discovery: config.ServiceSelector{Provider: "kubernetes"}}
+	v4 := netip.MustParseAddr("10.0.0.1")
+	v6 := netip.MustParseAddr("fd00::1")
+	records := []config.Record{{Addrs: []netip.Addr{v4}, Port: 80, OtherAddr: v6}, {Addrs: []netip.Addr{v6}, Port: 80, OtherAddr: v4}}
+	peers := mustPool(t, Config{Key: "u", Servers: line.expandDNSRecords("u", records, true)}, nil).Peers()
+	if peers[0].OtherAddrText != peers[1].AddrText || peers[1].OtherAddrText != peers[0].AddrText || peers[0].ID != NewServerID("u", "10.0.0.1:80") {
+		t.Errorf("got %+v and %+v", peers[0], peers[1])
+	}
+}
