@@ -21,12 +21,19 @@ type WaitOptions struct {
 
 var errInterrupted = errors.New("interrupted")
 
-// AwaitIdle waits until a server that has been set to drain is idle, and also the related addresses. server may stand for several addresses.
-func AwaitIdle(ctx context.Context, cluster Cluster, upstream, server string, related []Related, o WaitOptions) error {
+// Drained is a server that has been set to drain.
+type Drained struct {
+	Upstream string
+	Server   string // it may stand for several addresses
+	Related  []Related
+}
+
+// AwaitIdle waits until a drained server and its related addresses are idle.
+func AwaitIdle(ctx context.Context, cluster Cluster, d Drained, o WaitOptions) error {
 	deadline := time.Now().Add(o.Timeout)
 	progress := progressLimiter{print: o.Progress}
 	for {
-		status, servers, err := readDrained(ctx, cluster, upstream, server, related)
+		status, servers, err := readDrained(ctx, cluster, d)
 		remaining := whyInUse(status.Ignoring(o.IgnoreNodes), o.UntilIdle, servers)
 		switch {
 		case ctx.Err() != nil:
@@ -39,16 +46,16 @@ func AwaitIdle(ctx context.Context, cluster Cluster, upstream, server string, re
 			return nil
 		}
 		if !time.Now().Before(deadline) {
-			return notIdleError(server, o.Timeout, remaining)
+			return notIdleError(d.Server, o.Timeout, remaining)
 		}
-		progress.waiting(server, remaining)
+		progress.waiting(d.Server, remaining)
 		tick.Sleep(ctx, pollInterval)
 	}
 }
 
 // readDrained returns the use of a server and its related addresses, together and by address.
-func readDrained(ctx context.Context, cluster Cluster, upstream, server string, related []Related) (idle.Status, []*idle.ServerUsage, error) {
-	named, err := cluster.Usage(ctx, upstream, server, "")
+func readDrained(ctx context.Context, cluster Cluster, d Drained) (idle.Status, []*idle.ServerUsage, error) {
+	named, err := cluster.Usage(ctx, d.Upstream, d.Server, "")
 	if err != nil {
 		return idle.Status{}, nil, err
 	}
@@ -58,7 +65,7 @@ func readDrained(ctx context.Context, cluster Cluster, upstream, server string, 
 		servers = append(servers, &named.Servers[i])
 	}
 	var u idle.UpstreamUsage
-	for _, r := range related { // they are grouped by upstream
+	for _, r := range d.Related { // they are grouped by upstream
 		if u.Name != r.Upstream {
 			u, err = cluster.Usage(ctx, r.Upstream, "", "")
 		}

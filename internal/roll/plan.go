@@ -182,7 +182,8 @@ func (r *roller) orderByUse(v *snapshot) bool {
 	use := map[*unit]uint64{}
 	for _, u := range r.pending {
 		for _, m := range u.members {
-			if before, now := r.planned.servers[m.target], v.servers[m.target]; now != nil {
+			before := r.planned.servers[m.target]
+			if now := v.servers[m.target]; now != nil {
 				use[u] += uint64(now.InFlight) + now.Requests - min(now.Requests, before.Requests)
 			}
 		}

@@ -249,11 +249,11 @@ func TestAwaitIdleOutlastsOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster(t, "a")
 		o := f.options().WaitOptions
-		f.expect(AwaitIdle(t.Context(), f, "app", "a", nil, o), "it still gets new clients on lb1", "", "")
+		f.expect(AwaitIdle(t.Context(), f, Drained{Upstream: "app", Server: "a"}, o), "it still gets new clients on lb1", "", "")
 		f.server("a").admin.State = "drain"
 		f.outageEnd = time.Now().Add(time.Minute)
 		began := time.Now()
-		f.expect(AwaitIdle(t.Context(), f, "app", "a", nil, o), "", "", "a=drain ()")
+		f.expect(AwaitIdle(t.Context(), f, Drained{Upstream: "app", Server: "a"}, o), "", "", "a=drain ()")
 		if waited := time.Since(began).Round(time.Second); waited != sessionLength+untilIdle {
 			t.Errorf("the wait took %v", waited)
 		}
@@ -335,7 +335,10 @@ func TestServerThatLeavesUpstream(t *testing.T) {
 		"a server that was there is no successor": {
 			prepare: func(f *fakeCluster, o *Options) {
 				f.after(time.Second, func() { f.add("app", "d") })
-				f.onRestart = func(s *fakeServer) { s.withdrawn, s.unhealthy = true, true }
+				f.onRestart = func(s *fakeServer) {
+					s.withdrawn = true
+					s.unhealthy = true
+				}
 			},
 			err:         "a is not ready",
 			restarts:    "a",

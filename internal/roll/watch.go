@@ -40,6 +40,8 @@ type watchedBackend struct {
 	history history
 	counts  idle.Counts // since its restart
 	trials  []*trial
+	// untriedAt is when it was last excluded without having served a request, as by an ejection from before its restart.
+	untriedAt time.Time
 
 	mustBeHealthy  bool        // it was healthy before its restart
 	unhealthySince time.Time   // zero unless it fails its checks while the others pass theirs
@@ -54,6 +56,8 @@ const (
 	maxUnhealthyTime  = 10 * time.Second
 	maxHealthFailures = 3
 	flappingPeriod    = time.Minute
+	// firstRequestsTime is how long the roll waits for the requests of a server that was excluded until now.
+	firstRequestsTime = 5 * time.Second
 )
 
 func newWatch(o WatchOptions) *watch {
@@ -133,6 +137,9 @@ func (w *watch) observeBackend(v *snapshot, b *watchedBackend, growth map[target
 	servers := slices.DeleteFunc(v.serversOf(b.members), func(s *idle.ServerUsage) bool { return !isPresent(s) || isDown(s) })
 	s.wasExcluded = len(servers) > 0 && !slices.ContainsFunc(servers, func(s *idle.ServerUsage) bool { return !isExcluded(s) })
 	b.counts = b.counts.Plus(s.own)
+	if s.wasExcluded && b.counts.Attempts <= b.counts.Errors && time.Since(b.beganAt) < maxSuspicionTime {
+		b.untriedAt = time.Now()
+	}
 	b.history.latencyBoundsMS = u.LatencyBoundsMS
 	b.observeHealth(u, servers)
 	if w.Off || b.failure != "" {
@@ -240,6 +247,9 @@ func (w *watch) whySuspect() string {
 			if t.suspicion != "" {
 				return name + " may be doing worse since its restart: " + t.suspicion
 			}
+		}
+		if time.Since(b.untriedAt) < firstRequestsTime {
+			return name + " has served no request since its restart, because it was ejected or unavailable"
 		}
 	}
 	return ""

@@ -274,6 +274,13 @@ func TestWatch(t *testing.T) {
 				server.excluded = true
 			})
 		}, "a does worse", "a", leftDown},
+		"an earlier ejection keeps requests away": {func(s *site, _ *Options) {
+			s.breakNewVersion(1)
+			s.extra = func(time.Duration) {
+				a := s.server("a")
+				a.excluded = a.isNew && a.admin.State == "" && time.Since(a.startsAt) < 30*time.Second
+			}
+		}, "a does worse", "a", leftDown},
 		"failed checks": {func(s *site, _ *Options) {
 			afterStart(s, func(server *fakeServer) { server.unhealthy = true })
 		}, "it has been unhealthy for 10s", "a", leftDown},

@@ -9,7 +9,10 @@ import (
 
 func TestEverySwitchTakesAValue(t *testing.T) {
 	t.Parallel()
-	offUnlessTrue := []string{"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json"}
+	offUnlessTrue := []string{
+		"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json",
+		"--no-watch", "--resume", "--all-upstreams",
+	}
 	for name, target := range new(commandOptions).targets() {
 		if _, isSwitch := target.(*bool); !isSwitch {
 			continue

@@ -51,7 +51,7 @@ func drainServer(ctx context.Context, e *commandInvocation) error {
 	}
 	ctx, stop := e.untilInterrupted(ctx)
 	defer stop()
-	if err := roll.AwaitIdle(ctx, cluster, upstream, server, related, options); err != nil {
+	if err := roll.AwaitIdle(ctx, cluster, roll.Drained{Upstream: upstream, Server: server, Related: related}, options); err != nil {
 		return fmt.Errorf("%w; the drain was not undone", err)
 	}
 	return e.printChangeResult(result, nil, "upstream %s: server %s has been idle for %v", upstream, server, options.UntilIdle)
