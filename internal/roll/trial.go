@@ -67,7 +67,8 @@ const (
 	minSuspicionZScore = 3
 	minVerdictHits     = 5
 	minVerdictZScore   = 3.75 // as for a canary
-	minHistoryZScore   = 2
+	minHistoryZScore   = 2.5
+	minHistoryRatio    = 1.5
 
 	minRoundAttempts  = 3
 	maxSuspicionTime  = time.Minute
@@ -215,7 +216,7 @@ func (r rateTest) find(s sample, h *history, need standard) string {
 	if h.own.Attempts < minHistoryAttempts {
 		return result.Reason()
 	}
-	criteria.MinRatio = 1.25
+	criteria.MinRatio = minHistoryRatio
 	criteria.MinZScore = minHistoryZScore
 	if criteria.Compare(own, r.rate(h.own)).Verdict != outcome.Worse {
 		return ""
