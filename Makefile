@@ -51,7 +51,7 @@ TIMED     := WEIR_SLOW_TESTS=1 WEIR_TIMED_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
 .PHONY: all help need-go build run animation site packages dist package-tools debian-root
-.PHONY: runtests test test-slow test-remaining test-timed race race-processes fuzz test-scenarios test-matrix simulate planted-bugs test-docs soak h2spec h2spec-fetch
+.PHONY: runtests test test-slow test-remaining test-timed race race-processes fuzz test-scenarios test-matrix test-aging simulate planted-bugs test-docs soak h2spec h2spec-fetch
 .PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet apidiff apidiff-fetch cover tidy clean cluster pages crash
 
 all: build test
@@ -107,7 +107,7 @@ runtests: need-go # build the program that reports on go test
 	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o $(RUNTESTS) ./internal/testing/runtests
 
 # These packages of cluster-test have few or no fast tests, and take long to link. `make test` leaves them out unless PKG is set.
-SLOW_PKG := apiv1|bench|compare|e2e/ingress|machines|packaging|requestcost|scenarios|search
+SLOW_PKG := aging|apiv1|bench|compare|e2e/ingress|machines|packaging|requestcost|scenarios|search
 FAST_PKG = $(if $(filter file,$(origin PKG)),$$($(GO) list -e -find $(PKG) | grep -v -E '/cluster-test/($(SLOW_PKG))$$'),$(PKG))
 
 # Most tests wait for sockets and timers, so more of them run at once than there are CPUs.
@@ -127,7 +127,7 @@ test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one 
 	@$(TIMED) $(call GOTEST_OF,-tier Timed,$(PKG)) -count=1 -p 1 -parallel 4 $(TESTFLAGS)
 
 # `make race` does not compile the packages that only parse files or drive other programs.
-NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|machines|matrix|packaging|planted|repository|search)
+NO_RACE_PKG := config|config/reference|cluster-test/(aging|apiv1|bench|compare|machines|matrix|packaging|planted|repository|search)
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
 # so packages that use fake time run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
@@ -178,6 +178,10 @@ test-scenarios: runtests ## Run the failure scenarios, in network namespaces if 
 
 test-matrix: runtests ## Run every operation under every fault. Options: BACKEND=simulation or processes (needs root), SEED=1, CELL=regexp, SAMPLE=50, CLUSTERS=8.
 	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run 'TestMatrix$$'
+
+# The heap profile is faster with short stacks.
+test-aging: runtests ## Age a simulated cluster, and fail if anything grows with its history. Options: HOURS=72, NODES=3.
+	@cd cluster-test/aging && WEIR_AGING=1 GODEBUG=profstackdepth=32 $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^TestNothingGrowsInDays$$'
 
 simulate: runtests ## Search for failures in random histories of simulated clusters. Options: TIME=10m, COUNT=100, SEED=1, CLUSTER='nodes=3', STOP=1, SHORTEN=0, or HISTORY=file to run one.
 	@cd cluster-test/search && $(SCENARIOS) HISTORY="$(abspath $(HISTORY))" $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^$(if $(HISTORY),TestHistory,TestSearch)$$'

@@ -1,0 +1,71 @@
+package aging
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// bound is a row of the table in docs/reference/limits.md, and the items that may grow until they reach it.
+type bound struct {
+	row   string // the beginning of its first cell
+	names string // a regular expression for "KIND NAME"
+	// keptFor is the age at which the items expire. They are excused only if the warm-up is shorter. 0 means that their number is
+	// limited instead, and that no run reaches that limit.
+	keptFor time.Duration
+}
+
+func bounds() []bound {
+	const day = 24 * time.Hour
+	return []bound{
+		{row: "The audit log", names: `file audit\.journal|^heap .*node/feature/audit\.`},
+		{row: "Changes of servers", names: `file state/history\.json`},
+		{row: "Removed nodes", names: `state removed nodes`},
+		{row: "Statistics and events", names: `file statistics\.log|^heap .*node/history\.`, keptFor: day},
+	}
+}
+
+// noise returns the growth of an item that proves nothing. One object, entry or line per round exceeds it.
+func noise(k kind, before, rounds int64) int64 {
+	switch k {
+	case heapBytes:
+		return 64*rounds + before/4
+	case fileBytes, stateBytes, outputBytes:
+		return 16*rounds + before/10
+	}
+	return rounds * 2 / 3
+}
+
+func checkGrowth(t *testing.T, p plan, early, late sizes) {
+	rounds := int64(p.rounds - p.warmUpRounds)
+	items := slices.SortedFunc(maps.Keys(late), func(a, b item) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name)) })
+	for _, at := range items {
+		name := string(at.kind) + " " + at.name
+		if at.kind != heapObjects && at.kind != heapBytes && at.kind != goroutines {
+			t.Logf("%s: %d, then %d", name, early[at], late[at])
+		}
+		isExcused := func(b bound) bool {
+			return (b.keptFor == 0 || b.keptFor > p.warmUp()) && regexp.MustCompile(b.names).MatchString(name)
+		}
+		if late[at]-early[at] > noise(at.kind, early[at], rounds) && !slices.ContainsFunc(bounds(), isExcused) {
+			t.Errorf("%s: grew from %d to %d in %d rounds", name, early[at], late[at], rounds)
+		}
+	}
+}
+
+func TestBoundsAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../docs/reference/limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range bounds() {
+		if !strings.Contains(string(page), "\n| "+b.row) {
+			t.Errorf("limits.md has no row %q", b.row)
+		}
+	}
+}
