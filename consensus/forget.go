@@ -20,6 +20,7 @@ func (c *Consensus) forgetRemovedNodes(i *raftInstance, health *livenessTracker)
 		return n.Removed && !slices.ContainsFunc(servers, func(server raftServer) bool { return server.id == id })
 	}
 	maps.DeleteFunc(health.nodes, func(id state.NodeID, _ nodeLiveness) bool { return isGone(id) })
+	i.closeObsoleteConns(isGone)
 	c.reportedAddrs.forget(isGone)
 	c.leavingNodes.forget(isGone)
 	c.fence.forget(isGone, epochReportTTL*c.opts.Timeouts.Heartbeat)
@@ -28,6 +29,31 @@ func (c *Consensus) forgetRemovedNodes(i *raftInstance, health *livenessTracker)
 			c.warnedClockSkewNodes.Delete(id)
 		}
 	}
+}
+
+// obsoleteConnDelay lets the last requests to a removed node end, and several removals share one reconnection.
+const obsoleteConnDelay = 30 * time.Second
+
+// closeObsoleteConns closes the pooled connections to nodes that are gone, each of which holds a descriptor and 256 KB. hashicorp/raft
+// can only close all connections, so the others are dialed again.
+func (i *raftInstance) closeObsoleteConns(isGone func(state.NodeID) bool) {
+	t, ok := i.trans.(*transport)
+	if ok && t.hasObsoleteConns.Update(i.streamLayer.hasDialed(isGone)) >= obsoleteConnDelay {
+		t.CloseStreams()
+		t.hasObsoleteConns.Update(false)
+	}
+}
+
+// hasDialed reports whether l has an outbound connection to a node that matches.
+func (l *streamLayer) hasDialed(match func(state.NodeID) bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.conns {
+		if dialed, ok := c.Conn.(*dialedConn); ok && match(dialed.to) {
+			return true
+		}
+	}
+	return false
 }
 
 func (b *selfReportedAddrs) forget(isGone func(state.NodeID) bool) {

@@ -91,6 +91,7 @@ type trackedConn struct {
 // dialedConn is an outbound connection. If it ends without a response, the other node may have refused it because of its epoch.
 type dialedConn struct {
 	net.Conn
+	to        state.NodeID
 	onRefused func() // nil after the first Read
 }
 
@@ -176,7 +177,7 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
-	return l.track(&dialedConn{Conn: c, onRefused: func() { l.mux.consensus.fence.greetSoon(state.NodeID(id)) }}, false)
+	return l.track(&dialedConn{Conn: c, to: state.NodeID(id), onRefused: func() { l.mux.consensus.fence.greetSoon(state.NodeID(id)) }}, false)
 }
 
 // Close closes the layer and its connections.

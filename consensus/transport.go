@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -24,6 +25,7 @@ type transport struct {
 	tasks                *task.Supervisor
 	staleConnRetryWindow time.Duration // a request that fails after this long is not retried
 	raftInstance         atomic.Pointer[raftInstance]
+	hasObsoleteConns     sustained.Condition // used only by maintenanceLoop
 }
 
 // newTransport returns the Raft transport.

@@ -59,7 +59,7 @@ func (o *etagCache) etag(e *upstreamEditor) string {
 	defer o.mu.Unlock()
 	hash, known := o.serverLineHashes[e.conf]
 	if !known {
-		if len(o.serverLineHashes) > 1000 || o.serverLineHashes == nil { // reset the cache: at this size, most entries belong to replaced configurations
+		if o.serverLineHashes == nil {
 			o.serverLineHashes = map[*config.Upstream]uint64{}
 		}
 		hash = statesync.HashServerLines(e.conf.Servers)
@@ -69,6 +69,13 @@ func (o *etagCache) etag(e *upstreamEditor) string {
 		hash = 0
 	}
 	return fmt.Sprintf("%x-%x", hash, e.committedEdits.Modified)
+}
+
+// reset must follow each reload, because an entry keeps its whole configuration in memory.
+func (o *etagCache) reset() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.serverLineHashes = nil
 }
 
 // UpstreamModifiedError returns the error for a conditional write to an upstream whose ETag no longer matches.
