@@ -160,7 +160,7 @@ func TestDrainUntilGoneNeedsAllNodesButNotLeader(t *testing.T) {
 		reload := func(n *nodetest.Node, from, to string) {
 			n.HTTP = strings.Replace(n.HTTP, from, to, 1)
 			n.WriteConf()
-			n.MustRun("reload")
+			n.MustRun("-s", "reload")
 		}
 		p.SetSRV("_http._tcp.other.test", p.backends[0])
 		follower := p.Follower()
