@@ -181,7 +181,7 @@ test-matrix: runtests ## Run every operation under every fault. Options: BACKEND
 
 # The heap profile is faster with short stacks.
 test-aging: runtests ## Age a simulated cluster, and fail if anything grows with its history. Options: HOURS=72, NODES=3.
-	@cd cluster-test/aging && WEIR_AGING=1 GODEBUG=profstackdepth=32 $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^TestNothingGrowsInDays$$'
+	@cd cluster-test/aging && $(SCENARIOS) GODEBUG=profstackdepth=32 $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^TestNothingGrowsInDays$$'
 
 simulate: runtests ## Search for failures in random histories of simulated clusters. Options: TIME=10m, COUNT=100, SEED=1, CLUSTER='nodes=3', STOP=1, SHORTEN=0, or HISTORY=file to run one.
 	@cd cluster-test/search && $(SCENARIOS) HISTORY="$(abspath $(HISTORY))" $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^$(if $(HISTORY),TestHistory,TestSearch)$$'

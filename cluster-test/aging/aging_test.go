@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
@@ -42,9 +43,7 @@ func TestNothingGrowsInMinutes(t *testing.T) {
 
 // TestNothingGrowsInDays is "make test-aging".
 func TestNothingGrowsInDays(t *testing.T) {
-	if os.Getenv("WEIR_AGING") != "1" {
-		t.Skip("long test; run it with make test-aging")
-	}
+	program.SkipUnlessScenariosEnabled(t)
 	const rounds = 24
 	interval := time.Duration(numberFromEnv(t, "HOURS", 72)) * time.Hour / rounds
 	age(t, plan{

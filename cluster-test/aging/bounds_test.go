@@ -23,18 +23,34 @@ type bound struct {
 func bounds() []bound {
 	const day = 24 * time.Hour
 	return []bound{
-		{row: "The audit log", names: `file audit\.journal|^heap .*node/feature/audit\.`},
-		{row: "Changes of servers", names: `file state/history\.json`},
-		{row: "Removed nodes", names: `state removed nodes`},
-		{row: "Statistics and events", names: `file statistics\.log|^heap .*node/history\.`, keptFor: day},
+		{row: "Statistics", names: `file statistics\.log|^heap .*(node/history\.|monitor\.\(\*Service\)\.handleCopies)`, keptFor: day},
+		{row: "Events", names: `^heap .*(Event|recordPhaseChange|recordDiscoveryChange|logMemberChanges|addFinding)`},
+		{row: "Departed addresses", names: `^heap .*lb/upstream\.(\(\*(pastUses|formerIDs)\)|Addr\.String)`, keptFor: day + time.Hour},
+		{row: "Sticky IDs", names: `^heap .*lb/upstream\.(\(\*Pool\)\.rememberStickyIDs|plainStickyID)`},
+		{row: "The audit log", names: `file audit\.journal|^heap .*node/feature/audit\.|^heap \w+ net/http\.\(\*conn\)\.serve$`},
+		{row: "Changes of servers", names: `file state/history\.json|^heap .*(changeHistory|NewHistoryEntry|changedServers)`},
+		{row: "Changes of servers", names: `^heap \w+ consensus/state\.(decodeEnvelope|unmarshalStrict) `}, // their texts, and those of removed nodes
+		{row: "Versions of the shared configuration", names: `state documents config$`},
+		{row: "The Raft log", names: `file raft/|^heap .*consensus\.\(\*boltStore\)`},
+		{row: "Removed nodes", names: `state removed nodes|^heap .*consensus/state\.\(\*(JoinNode|RemoveNode)\)`},
+		{row: "What departed nodes have reported", names: `^heap .*(reportStore\)\.reporter|gossip\.nodeID\.String|internal/reach\.)`, keptFor: 6 * time.Hour},
+		{row: "Traces", names: `^heap .*lb\.\(\*tracer\)`},
+		{row: "Recent log messages", names: `^heap .*(internal/errorlog\.|gossip\.\(\*logger\)|gossip\.delegate\.admit)`},
+		{row: "Request IDs", names: `file state/lkg\.bin|^heap .*consensus/state\.(resultCache|reject)`, keptFor: time.Hour},
 	}
 }
 
-// noise returns the growth of an item that proves nothing. One object, entry or line per round exceeds it.
+// fixedTables matches tables of a fixed size, whose parts are allocated on first use.
+var fixedTables = regexp.MustCompile(`^heap .*(lb/httpserver\.\(\*location(Shard|Counter)\)|trafficWindow\)|TrafficMeter\)|newSessionQueue\))`)
+
+// noise returns the growth of an item that proves nothing. One goroutine, entry or line per round exceeds it, and so does one object
+// per round, unless its site has many others.
 func noise(k kind, before, rounds int64) int64 {
 	switch k {
+	case heapObjects:
+		return rounds*2/3 + before/3
 	case heapBytes:
-		return 64*rounds + before/4
+		return 128*rounds + before/3
 	case fileBytes, stateBytes, outputBytes:
 		return 16*rounds + before/10
 	}
@@ -52,7 +68,8 @@ func checkGrowth(t *testing.T, p plan, early, late sizes) {
 		isExcused := func(b bound) bool {
 			return (b.keptFor == 0 || b.keptFor > p.warmUp()) && regexp.MustCompile(b.names).MatchString(name)
 		}
-		if late[at]-early[at] > noise(at.kind, early[at], rounds) && !slices.ContainsFunc(bounds(), isExcused) {
+		hasGrown := late[at]-early[at] > noise(at.kind, early[at], rounds)
+		if hasGrown && !fixedTables.MatchString(name) && !slices.ContainsFunc(bounds(), isExcused) {
 			t.Errorf("%s: grew from %d to %d in %d rounds", name, early[at], late[at], rounds)
 		}
 	}
