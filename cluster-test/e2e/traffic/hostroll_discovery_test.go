@@ -14,7 +14,6 @@ import (
 type discovered struct {
 	mainConf, resolver string
 	pages, chat        string // the server lines
-	numPeers           int    // of both upstreams
 }
 
 func (s *hostRollSite) startBIND() discovered {
@@ -34,10 +33,11 @@ func (s *hostRollSite) startBIND() discovered {
 	})
 	s.start(s.registry, "named", program.Require(s.T, "named"), "-g", "-c", filepath.Join(dir, "named.conf"))
 	const line = "server shop.test service=http resolve;"
-	return discovered{resolver: s.registry.Addr.String(), pages: line, chat: line, numPeers: 4 * len(appPorts) * len(s.machines)}
+	return discovered{resolver: s.registry.Addr.String(), pages: line, chat: line}
 }
 
-// startConsul gives the pages Consul's DNS, which has both addresses of a machine, and Socket.IO its catalog, which has the IPv4 one.
+// startConsul gives the pages Consul's DNS, and Socket.IO its catalog. An instance has the name of its node, for which Consul has both
+// addresses.
 func (s *hostRollSite) startConsul() discovered {
 	addr := s.registry.Addr.String()
 	s.start(s.registry, "consul", program.RequireFromConda(s.T, "consul"),
@@ -47,7 +47,7 @@ func (s *hostRollSite) startConsul() discovered {
 	for _, m := range s.machines {
 		for _, port := range appPorts {
 			entry := fmt.Sprintf(`{"Node": %q, "Address": "%s", "TaggedAddresses": {"lan_ipv4": "%[2]s", "lan_ipv6": %q},
-				"Service": {"ID": "web-%s", "Service": "web", "Port": %[4]s}}`, m.name, m.Addr, m.ipv6, port)
+				"Service": {"ID": "web-%s", "Service": "web", "Address": "%[1]s.node.consul", "Port": %[4]s}}`, m.name, m.Addr, m.ipv6, port)
 			s.Await("the registration in Consul", func() error { return put(&client, "http://"+addr+":8500/v1/catalog/register", entry) })
 		}
 	}
@@ -56,7 +56,6 @@ func (s *hostRollSite) startConsul() discovered {
 		resolver: addr + ":8600",
 		pages:    "server service.consul service=web resolve;",
 		chat:     "server web discovery=consul;",
-		numPeers: 3 * len(appPorts) * len(s.machines),
 	}
 }
 

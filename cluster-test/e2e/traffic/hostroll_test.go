@@ -124,8 +124,9 @@ func (s *hostRollSite) startNodes(d discovered) {
 		n.WriteConf()
 	}
 	s.Start()
+	const upstreams, families = 2, 2
 	for _, n := range s.Nodes {
-		n.AwaitOutput(fmt.Sprintf("servers up: %d of %[1]d", d.numPeers), "status")
+		n.AwaitOutput(fmt.Sprintf("servers up: %d of %[1]d", upstreams*families*len(appPorts)*len(s.machines)), "status")
 	}
 }
 
