@@ -27,6 +27,7 @@ type clusterAPI interface {
 	GossipStats() gossip.Stats
 	HandleJSON(method string, h func(ctx context.Context, body string) (any, error))
 	IsAdmittingCrowd() bool
+	HasOpenedPorts() bool
 	IsConverging() bool
 	IsFullMesh() bool
 	IsShortOfCPU() bool

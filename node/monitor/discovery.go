@@ -13,6 +13,9 @@ import (
 const maxDiscoveryEvents = 20
 
 func (svc *Service) recordDiscoveryChange(c activity.DiscoveryChange) {
+	if !svc.cluster.HasOpenedPorts() { // a node that joins replays the changes of the past from the Raft log
+		return
+	}
 	for _, e := range slices.Concat(discoveryEvents(&c, "added", c.Added), discoveryEvents(&c, "removed", c.Removed)) {
 		svc.env.RecordEvent(e)
 	}
