@@ -24,9 +24,10 @@ func bounds() []bound {
 	const day = 24 * time.Hour
 	return []bound{
 		{row: "Statistics", names: `file statistics\.log|^heap .*(node/history\.|monitor\.\(\*Service\)\.handleCopies)`, keptFor: day},
+		{row: "Statistics", names: `^heap objects config\.unescape `, keptFor: day}, // the names of the series
 		{row: "Events", names: `^heap .*(Event|recordPhaseChange|recordDiscoveryChange|logMemberChanges|addFinding)`},
 		{row: "Departed addresses", names: `^heap .*lb/upstream\.(\(\*(pastUses|formerIDs)\)|Addr\.String)`, keptFor: day + time.Hour},
-		{row: "Sticky IDs", names: `^heap .*lb/upstream\.(\(\*Pool\)\.rememberStickyIDs|plainStickyID)`},
+		{row: "Departed servers", names: `^heap .*lb/upstream\.(\(\*Pool\)\.rememberStickyIDs|plainStickyID)`},
 		{row: "The audit log", names: `file audit\.journal|^heap .*node/feature/audit\.|^heap \w+ net/http\.\(\*conn\)\.serve$`},
 		{row: "Changes of servers", names: `file state/history\.json|^heap .*(changeHistory|NewHistoryEntry|changedServers)`},
 		{row: "Changes of servers", names: `^heap \w+ consensus/state\.(decodeEnvelope|unmarshalStrict) `}, // their texts, and those of removed nodes
@@ -36,7 +37,8 @@ func bounds() []bound {
 		{row: "What departed nodes have reported", names: `^heap .*(reportStore\)\.reporter|gossip\.nodeID\.String|internal/reach\.)`, keptFor: 6 * time.Hour},
 		{row: "Traces", names: `^heap .*lb\.\(\*tracer\)`},
 		{row: "Recent log messages", names: `^heap .*(internal/errorlog\.|gossip\.\(\*logger\)|gossip\.delegate\.admit)`},
-		{row: "Request IDs", names: `file state/lkg\.bin|^heap .*consensus/state\.(resultCache|reject)`, keptFor: time.Hour},
+		{row: "Request IDs", names: `file state/lkg\.bin|^heap .*consensus/state\.resultCache`, keptFor: time.Hour},
+		{row: "Request IDs", names: `^heap \w+ consensus/state\.reject `}, // the conflicts among the last 10,000 vary widely
 	}
 }
 

@@ -161,10 +161,14 @@ func (s *site) measureState(n *nodetest.Node, into sizes) {
 	}
 }
 
+// keyList matches the keys of a ring in JSON. Retired sticky keys are kept for longer than any run.
+var keyList = regexp.MustCompile(`"keys": \[[^]]*\]`)
+
 func measureOutput(n *nodetest.Node, into sizes) {
 	outputs := map[string]string{"/metrics": n.Get("/metrics")}
 	for _, command := range []string{"status", "status -o json", "cluster status", "cluster status -o json", "upstream list", "upstream list -o json"} {
-		_, outputs["weir "+command] = n.Run(strings.Fields(command)...)
+		_, output := n.Run(strings.Fields(command)...)
+		outputs["weir "+command] = keyList.ReplaceAllString(output, "")
 	}
 	for name, text := range outputs {
 		into.raise(outputBytes, name, len(text))
