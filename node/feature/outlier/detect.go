@@ -52,13 +52,13 @@ const minWindowSeconds, maxWindowSeconds = 4, 32
 // slidingWindow holds an upstream's proxy attempt counts for each recent second, newest first.
 type slidingWindow []attemptsByAddr
 
-// push adds one second of counts to the window. It deletes the counts of ejected servers, so that earlier failures do
+// push adds one second of counts to the window. It deletes the counts of the absent addresses, so that earlier failures do
 // not count against them when they return.
-func (w *slidingWindow) push(second attemptsByAddr, ejected []upstream.Ejection) {
+func (w *slidingWindow) push(second attemptsByAddr, absent []string) {
 	*w = slices.Insert((*w)[:min(len(*w), maxWindowSeconds-1)], 0, second)
 	for _, c := range *w {
-		for _, e := range ejected {
-			delete(c, e.Addr)
+		for _, addr := range absent {
+			delete(c, addr)
 		}
 	}
 }

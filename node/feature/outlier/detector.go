@@ -151,6 +151,19 @@ func (d *Detector) upOrEjectedAddrs(key config.UpstreamKey) map[string]bool {
 	return addrs
 }
 
+// ejectedOrDownAddrs returns the addresses whose past says nothing about their return. A server that is down is usually being restarted.
+func (d *Detector) ejectedOrDownAddrs(key config.UpstreamKey, ejected []upstream.Ejection) (addrs []string) {
+	for _, e := range ejected {
+		addrs = append(addrs, e.Addr)
+	}
+	for _, p := range d.balancer.UnavailablePeers(key) {
+		if p.State == upstream.StateDown {
+			addrs = append(addrs, p.AddrText)
+		}
+	}
+	return addrs
+}
+
 // omitUnrecovered removes from usable the servers without an ejection record that max_fails has disabled and that have not answered
 // since. Otherwise an ejection that was lifted for lack of other servers would return whenever fail_timeout ends.
 func (d *Detector) omitUnrecovered(key config.UpstreamKey, doc *ejectionDocument, usable map[string]bool) {
@@ -289,7 +302,7 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 			w = make(slidingWindow, elapsed)
 		}
 		ejected, _ := doc.activeEjections(now, &conf.Outlier, usable)
-		w.push(second, ejected)
+		w.push(second, d.ejectedOrDownAddrs(key, ejected))
 		if w.hasAttempts() {
 			d.windows[key] = w
 		}

@@ -205,6 +205,33 @@ func TestDetector(t *testing.T) {
 	}
 }
 
+func TestServerThatWasDownReturnsWithoutItsFailures(t *testing.T) {
+	t.Parallel()
+	conf := func(parameter string) string {
+		return "http { upstream app { outlier_detection; server 127.0.0.1:1; server 127.0.0.1:2; server 127.0.0.1:3 " + parameter + "; } }"
+	}
+	for parameter, wantEjected := range map[string]int{"drain": 1, "down": 0} {
+		b := lbtest.Start(t, conf(parameter))
+		report := Report{"app": {"127.0.0.1:1": {Attempts: 100}, "127.0.0.1:3": {Attempts: 100, Errors: 100}}}
+		d := NewDetector(Options{
+			Store:          storetest.NewLog(t).NewNode(nil),
+			Balancer:       b.Balancer,
+			CollectReports: func(context.Context) []Report { return []Report{report} },
+		})
+		now := time.Now()
+		d.detect(t.Context(), now)
+		report = nil
+		if _, err := b.Reload(conf("")); err != nil {
+			t.Fatal(err)
+		}
+		d.detect(t.Context(), now)
+		d.applyEjections(now)
+		if got := len(b.UnavailablePeers("app")); got != wantEjected {
+			t.Errorf("after %s, %d servers are ejected", parameter, got)
+		}
+	}
+}
+
 func FuzzDocument(f *testing.F) {
 	f.Add([]byte(`{"version":1,"ejections":[{"addr":"a","since":"2026-01-01T00:00:00Z","until":"2026-01-01T00:01:00Z"}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
