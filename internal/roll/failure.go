@@ -19,7 +19,7 @@ func (r *roller) judge() {
 		err := fmt.Errorf("%s does worse since its restart: %s", r.nameOf(b.members[0]), b.failure)
 		b.unit.phase = rollreport.ServerFailed
 		b.unit.reason = err.Error()
-		r.fail(err)
+		r.fail(fmt.Errorf("%w (if that is expected, repeat the roll with --no-watch)", err))
 	}
 }
 

@@ -58,6 +58,8 @@ const (
 	flappingPeriod    = time.Minute
 	// firstRequestsTime is how long the roll waits for the requests of a server that was excluded until now.
 	firstRequestsTime = 5 * time.Second
+	// maxWarmUpTime is how long a restarted server may answer 503. That holds the roll, but does not fail it.
+	maxWarmUpTime = 30 * time.Second
 )
 
 func newWatch(o WatchOptions) *watch {
@@ -148,11 +150,15 @@ func (w *watch) observeBackend(v *snapshot, b *watchedBackend, growth map[target
 	b.failure = b.whyUnhealthy()
 	b.isNoService = b.failure != ""
 	for _, t := range b.trials {
-		if reason := t.observe(s, &b.history); reason != "" && b.failure == "" {
+		if reason := t.observe(s, &b.history); reason != "" && b.failure == "" && !b.mayBeWarmingUp() {
 			b.failure = reason
 			b.isNoService = s.wasExcluded || failsMost(t.evidence.own)
 		}
 	}
+}
+
+func (b *watchedBackend) mayBeWarmingUp() bool {
+	return time.Since(b.beganAt) < maxWarmUpTime && 2*b.counts.Unavailable > b.counts.Errors
 }
 
 // isExcluded reports whether a node sends a server nothing because of its failures.

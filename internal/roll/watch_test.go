@@ -220,6 +220,14 @@ func TestWatch(t *testing.T) {
 			}
 		}
 	}
+	unavailableFor := func(s *site, d time.Duration) {
+		s.shape = func(server *fakeServer, c *idle.Counts) {
+			if server.isNew && time.Since(server.startsAt) < d {
+				c.Errors++
+				c.Unavailable++
+			}
+		}
+	}
 	const leftDown, leftDraining = "a=down (roll stopped)", "a=drain (roll stopped)"
 	for name, c := range map[string]struct {
 		prepare                    func(s *site, o *Options)
@@ -281,6 +289,8 @@ func TestWatch(t *testing.T) {
 				a.excluded = a.isNew && a.admin.State == "" && time.Since(a.startsAt) < 30*time.Second
 			}
 		}, "a does worse", "a", leftDown},
+		"503 while it warms up": {func(s *site, _ *Options) { unavailableFor(s, 20*time.Second) }, "", "a b c", ""},
+		"503 for good":          {func(s *site, _ *Options) { unavailableFor(s, time.Hour) }, "with --no-watch", "a", leftDown},
 		"failed checks": {func(s *site, _ *Options) {
 			afterStart(s, func(server *fakeServer) { server.unhealthy = true })
 		}, "it has been unhealthy for 10s", "a", leftDown},

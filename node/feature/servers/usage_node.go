@@ -3,6 +3,7 @@ package servers
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -135,6 +136,9 @@ func countsOf(u *lb.UpstreamStatus, p *upstream.PeerStatus) idle.Counts {
 		c.Attempts += n
 		if status/100 == 4 {
 			c.Rejected += n
+		}
+		if status == http.StatusServiceUnavailable {
+			c.Unavailable += n
 		}
 	}
 	for len(c.Latencies) > 0 && c.Latencies[len(c.Latencies)-1] == 0 {
