@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/static"
 	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -51,6 +52,7 @@ type compiler struct {
 	proxyEnv                     proxy.CompileEnv
 	pendingHealthChecks          []pendingHealthCheck
 	stickyUpstreams              []*proxy.StickyUpstream
+	cookieScopes                 sticky.CookieScopes
 	oldSessionZones              map[string]*stickyLearnZone // sticky learn zones of the active generation
 	oldLimitZones                limit.Zones
 	apiPath                      string // path of the current server's first api location, or ""

@@ -66,6 +66,7 @@ func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 			out.PlaintextTransition = c.b.stickyKeys.plaintextTransitionOf(u.Key(), sticky.IDLifetime(conf.Cookie.Expires))
 			out.KeepsPlaintext = c.b.stickyKeys.keepsPlaintext
 		}
+		out.CookieScopes = c.stickyCookieScopes()
 		out.IngressNginxBackend = u.IngressNginxBackend
 		out.AwaitCookieKey = c.b.stickyKeys.awaitMissingKey
 		for name := range strings.FieldsFuncSeq(conf.Cookie.From, func(c rune) bool { return c == ',' }) {
@@ -82,6 +83,22 @@ func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 		}
 	}
 	return out
+}
+
+// stickyCookieScopes omits the cookies whose domain or path depends on the request.
+func (c *compiler) stickyCookieScopes() sticky.CookieScopes {
+	if c.cookieScopes != nil {
+		return c.cookieScopes
+	}
+	c.cookieScopes = sticky.CookieScopes{}
+	for _, u := range c.g.conf.HTTP.Upstreams {
+		cookie := &u.Sticky.Cookie
+		hasVariables := strings.Contains(cookie.Domain.Value, "$") || !cookie.PathVariable.IsZero()
+		if u.Sticky.Kind == config.StickyCookieKind && !hasVariables {
+			c.cookieScopes.Add(u.Key(), cookie.Domain.Value, cookie.Path)
+		}
+	}
+	return c.cookieScopes
 }
 
 // stickyAcceptMode returns the value of sticky_accept that applies to an upstream.

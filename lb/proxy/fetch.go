@@ -170,6 +170,9 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	if x.sticky != nil {
 		x.lookupStickyPeer()
 	}
+	if x.Pool.HasRoll() {
+		x.prepareForRoll()
+	}
 	start := x.Now
 	err := x.Run(x)
 	if err != nil && x.lastFailure == stickyPeerReturned {

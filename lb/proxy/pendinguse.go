@@ -6,7 +6,6 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/lb/wire"
 )
 
 // A sticky request counts as use of its server from its headers on, so that the server does not seem idle and is not restarted while the
@@ -32,8 +31,8 @@ func (e *earlyUse) Release() {
 }
 
 func (e *earlyUse) end() {
-	if e != nil && e.IsActive() {
-		e.End(wire.Now())
+	if e != nil {
+		e.End()
 	}
 }
 
@@ -136,7 +135,5 @@ func (x *upstreamFetch) countUseUntilPick(target *Target) {
 
 // endPendingUse is for a request that has ended without a pick, or that had lost its sticky server by then.
 func (x *upstreamFetch) endPendingUse() {
-	if use := &x.PickArgs.PendingUse; use.IsActive() {
-		use.End(wire.Now())
-	}
+	x.PickArgs.PendingUse.End()
 }

@@ -51,10 +51,18 @@ const stickySessionReason = "the request's sticky session is on that upstream"
 // countMovedSession counts a sticky miss of the stable upstream if only that has the request's session.
 func (x *upstreamFetch) countMovedSession() {
 	targets := &x.canaryRelease.TargetsBySide
-	if x.hasSessionOn(targets[canary.Stable], false) && !x.hasSessionOn(targets[canary.Canary], false) {
+	if x.hasSessionOn(targets[canary.Stable], false) && !x.hasBackendIn(targets[canary.Canary]) {
 		x.PickArgs.Now = wire.Now()
 		targets[canary.Stable].PeerPool.Load().CountStickyMiss(&x.PickArgs, stickymiss.Release)
 	}
+}
+
+func (x *upstreamFetch) hasBackendIn(t *Target) bool {
+	if t.Sticky == nil {
+		return false
+	}
+	id := t.Sticky.requestStickyID(x.r)
+	return len(id) > 0 && t.PeerPool.Load().HasBackendOf(&x.stickyState, id, x.r.Start.Unix(), false)
 }
 
 func (x *upstreamFetch) hasSessionOn(t *Target, queryCluster bool) bool {

@@ -1,6 +1,26 @@
 package proxy
 
-import "github.com/weir-lb/weir/lb/request"
+import (
+	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+
+	"github.com/weir-lb/weir/lb/request"
+)
+
+// prepareForRoll gives the pool what it needs to choose a new server for a client that a roll moves.
+func (x *upstreamFetch) prepareForRoll() {
+	a := &x.PickArgs
+	if a.StickyServerID != 0 || len(a.PlainStickyID) > 0 {
+		x.identifyClient()
+		return
+	}
+	accept, _ := x.r.Header.Find([]byte("Accept"))
+	if x.isWebSocket() || bytes.HasPrefix(accept, []byte("text/event-stream")) {
+		a.SetOpensStream()
+		a.AddToClientHash(binary.LittleEndian.AppendUint64(nil, rand.Uint64()))
+	}
+}
 
 // identifyClient lets all nodes choose the same new server for a client that a roll moves.
 func (x *upstreamFetch) identifyClient() {

@@ -101,9 +101,6 @@ func (x *upstreamFetch) lookupStickyPeer() {
 	x.PickArgs.SetHold(x.sticky.hold, x.r.Explanation == nil)
 	x.stickyLookupAt = x.Now
 	x.leftForStickyPeer = false
-	if x.Pool.HasRoll() {
-		x.identifyClient()
-	}
 	x.isDetour = false
 	if x.Pool.HasOutage() {
 		x.preferReturnedStickyPeer()

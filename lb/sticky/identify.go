@@ -26,7 +26,7 @@ func (s *Policy) identify(ring *KeyRing, t *State, value []byte, now int64) (o d
 	}
 	age := now - nonce.issuedAt
 	isRecent := age <= int64(maxStickyIDLifetime/time.Second) && age >= -int64(maxIssuerClockLead/time.Second)
-	if nonce.upstreamTag == s.scope.upstreamTag || !isRecent {
+	if nonce.upstreamTag == s.scope.upstreamTag || !isRecent || s.CookieScopes.differ(s.scope.upstreamTag, nonce.upstreamTag) {
 		return o, RejectForged, false
 	}
 	o = decryptedStickyID{

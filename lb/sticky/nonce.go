@@ -38,9 +38,13 @@ type scope struct {
 func newScope(upstream config.UpstreamKey, cookie string) scope {
 	return scope{
 		aad:         aeadAdditionalData(upstream, cookie),
-		upstreamTag: uint32(hash64("upstream", string(upstream)) % backupBit),
+		upstreamTag: upstreamTagOf(upstream),
 		cookieMask:  hash64("cookie", cookie),
 	}
+}
+
+func upstreamTagOf(upstream config.UpstreamKey) uint32 {
+	return uint32(hash64("upstream", string(upstream)) % backupBit)
 }
 
 // nonceContent is what a nonce carries. That of a token of an older release is random.

@@ -55,6 +55,8 @@ type Config struct {
 	OwnIDs func() map[ServerID]ServerID
 	// Backends lets a client stay with its backend when the ID of its server changes. It may be nil.
 	Backends Backends
+	// CookieScopes says which other upstreams keep their clients to themselves. It may be nil.
+	CookieScopes CookieScopes
 	// IngressNginxBackend is the name that ingress-nginx has for the upstream, if its cookies are valid.
 	IngressNginxBackend string
 	// KeepsPlaintext reports whether, at a time in Unix seconds, a client that presents a plaintext ID gets one back, because it may
@@ -209,7 +211,7 @@ func (s *Policy) AppendID(dst []byte, t *State, server ServerID, plainID string,
 		return append(dst, plainID...)
 	}
 	backend, _ := s.Backends.Of(server)
-	return ring.encrypt(dst, &t.buf, &s.scope, server, backend, now)
+	return ring.encrypt(dst, &t.buf, &s.scope, binding{server: server, backend: backend}, now)
 }
 
 func (s *Policy) acceptsPlaintext(now int64) bool {

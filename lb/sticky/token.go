@@ -95,14 +95,20 @@ func (k *KeyRing) decrypt(buf *[tokenSize]byte, aad, text []byte) (o decryptedSt
 
 func tokenKeyID(buf *[tokenSize]byte) uint16 { return binary.BigEndian.Uint16(buf[1:]) }
 
-// encrypt appends the encrypted ID of server to dst, using buf as scratch space.
-func (k *KeyRing) encrypt(dst []byte, buf *[tokenSize]byte, s *scope, server ServerID, b Backend, now int64) []byte {
+// binding is what a token says about its client.
+type binding struct {
+	server  ServerID
+	backend Backend
+}
+
+// encrypt appends the token for b to dst, using buf as scratch space.
+func (k *KeyRing) encrypt(dst []byte, buf *[tokenSize]byte, s *scope, b binding, now int64) []byte {
 	key := &k.keys[k.activeIndex]
 	buf[0] = tokenVersion
 	binary.BigEndian.PutUint16(buf[1:], key.id)
-	key.writeNonce(buf[tokenHeaderSize:ciphertextOffset], s, b, now)
+	key.writeNonce(buf[tokenHeaderSize:ciphertextOffset], s, b.backend, now)
 	plain := buf[ciphertextOffset : ciphertextOffset+plaintextSize]
-	binary.BigEndian.PutUint64(plain, uint64(server))
+	binary.BigEndian.PutUint64(plain, uint64(b.server))
 	binary.BigEndian.PutUint16(plain[8:], key.id)
 	binary.BigEndian.PutUint32(plain[10:], uint32(now))
 	key.aead.Seal(plain[:0], buf[tokenHeaderSize:ciphertextOffset], plain, s.aad)

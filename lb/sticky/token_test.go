@@ -28,7 +28,7 @@ func FuzzEncryptedID(f *testing.F) {
 		server := ServerID(number)
 		where := scope{aad: bound, upstreamTag: issued % backupBit, cookieMask: number}
 		backend := NewBackend(string(value), string(bound), number%2 == 0)
-		text := keys.encrypt(nil, &buf, &where, server, backend, int64(issued))
+		text := keys.encrypt(nil, &buf, &where, binding{server: server, backend: backend}, int64(issued))
 		o, _, ok := keys.decrypt(&buf, bound, text)
 		if !ok || o.server != server || o.issuedAt != int64(issued) || o.keyState != KeyActive {
 			t.Fatalf("%d at %d became %+v, %t", server, issued, o, ok)
@@ -45,11 +45,11 @@ func BenchmarkEncryptedID(b *testing.B) {
 	where := newScope("app", "srv_id")
 	backend := NewBackend("10.0.0.1:80", "", false)
 	var buf [tokenSize]byte
-	text := keys.encrypt(nil, &buf, &where, 42, backend, today)
+	text := keys.encrypt(nil, &buf, &where, binding{server: 42, backend: backend}, today)
 	b.Run("encrypt", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			text = keys.encrypt(text[:0], &buf, &where, 42, backend, today)
+			text = keys.encrypt(text[:0], &buf, &where, binding{server: 42, backend: backend}, today)
 		}
 	})
 	b.Run("decrypt", func(b *testing.B) {

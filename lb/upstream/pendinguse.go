@@ -9,11 +9,11 @@ type PendingUse struct{ record *stickyRecord }
 // IsActive reports whether u counts a request.
 func (u *PendingUse) IsActive() bool { return u.record != nil }
 
-// End ends the use at time now, on the clock of PickArgs.Now. It may be called again.
-func (u *PendingUse) End(now int64) {
+// End ends the use, and may be called again. It does not restart the idle time: the server has no part in a request that weir answers
+// itself.
+func (u *PendingUse) End() {
 	if r := u.record; r != nil {
 		u.record = nil
-		r.pendingEndedAt.Store(now) // first, so that the server never seems to have been idle
 		r.pending.Add(-1)
 	}
 }

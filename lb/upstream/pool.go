@@ -121,7 +121,8 @@ type sharedPoolState struct {
 	outage      atomic.Pointer[outage] // nil unless all peers have failed, now or recently; written under the lock
 	peerChecker PeerChecker
 
-	roll atomic.Pointer[rollState] // nil unless a roll is running
+	roll       atomic.Pointer[rollState]  // nil unless a roll is running
+	reconnects atomic.Pointer[reconnects] // nil unless that roll has closed streams
 
 	// activeRecords holds the active pool's peer records by identity. It and hasDuplicateServerLines are used to build
 	// the next pool. Only TakeOver changes them, and its caller must prevent concurrent builds.
@@ -282,7 +283,7 @@ func (p *Pool) startAttempt(a *PickArgs, g *peerGroup, i int) *Peer {
 	}
 	if a.hasStickyServer() {
 		p.countStickyAttempt(a, peer)
-		a.PendingUse.End(a.Now)
+		a.PendingUse.End()
 		a.peerHadFailures = a.peerHadFailures || peer.record.sticky.hasFailureRun()
 	}
 	if p.methodConfig.Inflight {
@@ -303,7 +304,7 @@ func (p *Pool) choosePeer(a *PickArgs) (*peerGroup, int) {
 		}
 		return p.primary, p.primary.pickSticky(a, now) // A draining peer still accepts its sticky requests.
 	}
-	if a.hasStickyServer() && p.HasRoll() {
+	if p.HasRoll() {
 		if i := p.chooseForRoll(a, now); i >= 0 {
 			return p.primary, i
 		}

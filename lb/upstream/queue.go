@@ -175,7 +175,7 @@ func WaitForPeer(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
 	}
 	p := a.pool
 	if err != nil {
-		a.PendingUse.End(w.Now())
+		a.PendingUse.End()
 		p.shared.mu.Lock()
 		defer p.shared.mu.Unlock()
 		p.countUnavailableStickyPeer(a)

@@ -59,12 +59,17 @@ func (u *Upstream) SetRoll(r *Roll) {
 	if r != nil {
 		s = &rollState{Roll: r}
 	}
-	if pool := u.Pool(); pool != nil {
-		pool.shared.roll.Store(s)
+	pool := u.Pool()
+	if pool == nil {
+		return
+	}
+	pool.shared.roll.Store(s)
+	if s == nil {
+		pool.shared.reconnects.Store(nil)
 	}
 }
 
-// HasRoll reports whether a roll is running. A sticky request should then call PickArgs.AddToClientHash before Pick.
+// HasRoll reports whether a roll is running. A request that it may move should then call PickArgs.AddToClientHash before Pick.
 func (p *Pool) HasRoll() bool { return p.shared.roll.Load() != nil }
 
 // AddToClientHash adds a value that is the same in the parallel requests of a client, and tells it from other clients.
@@ -76,13 +81,17 @@ func rollHash(value []byte) uint64 { return crc64.Checksum(value, crc64.MakeTabl
 func (s *sharedPoolState) copyRollTo(other *sharedPoolState) {
 	if r := s.roll.Load(); r != nil {
 		other.roll.Store(&rollState{Roll: r.Roll})
+		other.reconnects.Store(s.reconnects.Load())
 	}
 }
 
-// movesForRoll reports whether a roll is running, and the request's sticky server is down or gone. The lock must be held.
+// movesForRoll reports whether a roll is running, and the request's server is down or gone. The lock must be held.
 func (p *Pool) movesForRoll(a *PickArgs) bool {
-	if !p.HasRoll() || !a.hasStickyServer() || a.usingBackups {
+	if !p.HasRoll() || a.usingBackups {
 		return false
+	}
+	if !a.hasStickyServer() {
+		return p.closedAddrOf(a) != ""
 	}
 	cause := p.whyStickyPeerIsUnavailable(a)
 	return cause == stickymiss.Down || cause == stickymiss.Removed
@@ -136,14 +145,15 @@ func (r *rollState) prepare(p *Pool) {
 	}
 }
 
-// positionOf returns the position of the request's sticky server. If discovery has withdrawn that, it is most likely the last one that
+// positionOf returns the position of the server that the client leaves. If discovery has withdrawn that, it is most likely the last one that
 // the roll has begun.
 func (r *rollState) positionOf(a *PickArgs) int {
-	g := r.pool.primary
-	if i := g.stickyPeerIndex(a); i >= 0 {
-		if position, found := r.positions[g.peers[i].AddrText]; found {
-			return position
-		}
+	addr := r.pool.closedAddrOf(a)
+	if peer := r.pool.findStickyPeer(a); peer != nil {
+		addr = peer.AddrText
+	}
+	if position, found := r.positions[addr]; found {
+		return position
 	}
 	position := len(r.Servers) - 1
 	for position >= 0 && r.Servers[position].Stage == RollPending {

@@ -4,11 +4,8 @@ import "sync/atomic"
 
 // stickyRecord is the part of a peer's record that only sticky upstreams need.
 type stickyRecord struct {
-	// See PendingUse.
-	pending        atomic.Int32
-	pendingEndedAt atomic.Int64
-
-	failureRun failureRun // guarded by the upstream's lock
+	pending    atomic.Int32 // see PendingUse
+	failureRun failureRun   // guarded by the upstream's lock
 }
 
 // failureRun describes the attempts that have failed since a peer last responded.

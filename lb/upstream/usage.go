@@ -31,10 +31,6 @@ func (r *peerRecord) use(now int64) (u idle.Use, ok bool) {
 	if pending := int(r.sticky.pending.Load()); pending > 0 {
 		return idle.Use{InFlight: u.InFlight + pending}, true
 	}
-	endedAt := r.sticky.pendingEndedAt.Load()
-	if age := time.Duration(max(now-endedAt, 0)); endedAt != 0 && (!ok || age < u.Age) {
-		return idle.Use{Age: age}, true
-	}
 	return u, ok
 }
 

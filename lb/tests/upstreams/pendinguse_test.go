@@ -116,3 +116,23 @@ func TestRouteMayDependOnAuthRequestAndBody(t *testing.T) {
 	s.expect(s.send("GET /private", "\r\n").ReadResponse(), "two")
 	s.expect(s.send("POST /", "Content-Length: 1\r\n\r\na").ReadResponse(), "two")
 }
+
+func TestRequestThatWeirAnswersLeavesServerIdle(t *testing.T) {
+	t.Parallel()
+	s := startUseSite(t, routeFromCookie+`limit_req_zone $host zone=slow:1m rate=1r/m; proxy_cache_path cache keys_zone=cache:1m;`, `
+		location /cached { proxy_cache cache; proxy_pass http://app; }
+		location /limited { limit_req zone=slow; proxy_pass http://app; }
+		location /private { auth_request /auth; proxy_pass http://app; }
+		location = /auth { return 401; }`)
+	for path, status := range map[string]int{"/cached": 200, "/limited": 503, "/private": 401} {
+		c := s.Dial(fixture.Addr)
+		c.Do("GET " + path + " HTTP/1.1\nHost: a\nCookie: sid=x.one\n\n")
+		if r := c.Do("GET " + path + " HTTP/1.1\nHost: a\nCookie: sid=x.two\n\n"); r.Status != status {
+			t.Fatalf("%s: got %v, want %d", path, r, status)
+		}
+		s.awaitInFlight(0)
+		if use, wasUsed := s.ServerUses("app")[s.backends[1].Addr()]; wasUsed {
+			t.Fatalf("%s: the server was used %v ago", path, use.Age)
+		}
+	}
+}

@@ -75,3 +75,22 @@ func TestNewClusterAcceptsPlainCookiesForOneLifetime(t *testing.T) {
 		}
 	}
 }
+
+func TestUpstreamsShareClientsOnlyWithSameCookie(t *testing.T) {
+	t.Parallel()
+	draining, _ := startClosingBackend(t, "draining")
+	other, _ := startClosingBackend(t, "other")
+	for attributes, want := range map[string]string{"": "draining", "expires=1h": "draining", "path=/app": "other", "domain=a": "other"} {
+		b := lbtest.Start(t, fmt.Sprintf(`http {
+			upstream site { server %s; sticky cookie id; }
+			upstream app { server %[1]s drain; server %s; sticky cookie id %s; }
+			map $cookie_to $pool { "" site; default app; }
+			server { listen 127.0.0.1:80; location / { proxy_pass http://$pool; } }
+		}`, draining, other, attributes))
+		setStickyKey(t, b)
+		_, cookie := getWithCookie(b, "a=b")
+		if got, _ := getWithCookie(b, cookie+"; to=app"); got != want {
+			t.Errorf("with %q, the client reaches the %s server", attributes, got)
+		}
+	}
+}
