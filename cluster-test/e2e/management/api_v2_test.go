@@ -155,7 +155,7 @@ func TestAPIVersion2HasOnlyStandardNames(t *testing.T) {
 	}
 	collect("", document)
 	for name := range names {
-		if oldWord.MatchString(name) {
+		if oldWord.MatchString(name) && name != "until_gone" { // it is named after the option --until-gone
 			t.Errorf("%q is not a standard name", name)
 		}
 	}

@@ -43,8 +43,8 @@ type Backend struct {
 	sessions sync.Map
 	resumed  atomic.Pointer[chan struct{}] // requests wait until it is closed
 
-	mu           sync.Mutex
-	active, peak int // requests for /slow
+	mu             sync.Mutex
+	active, peak   int // requests for /slow
 	lastSessionUse time.Time
 }
 

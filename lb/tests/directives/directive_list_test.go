@@ -126,6 +126,8 @@ func testedElsewhere() map[string]string {
 		"unavailable_status":             "lb/tests/upstreams TestUnavailableStatus",
 		"sticky_key":                     "lb/tests/upstreams TestEncryptedCookies",
 		"sticky_accept":                  "lb/tests/upstreams TestEncryptedCookies",
+		"sticky_upstream":                "lb/tests/upstreams TestStickyUpstreamKeepsClientsOfOtherUpstream",
+		"sticky_accept_ingress_nginx":    "lb/tests/upstreams TestCookieOfIngressNginxIsReplaced",
 		"sticky_hold":                    "lb/tests/upstreams TestHoldWaitsForFullServer",
 		"sticky_backup":                  "lb/tests/upstreams TestStickyBackupOffReturnsClientsToPrimary",
 		"drain_removed":                  "cluster-test/e2e/clustering TestRemovedServerKeepsSessionsInCluster",

@@ -1,6 +1,7 @@
 package upstreams
 
 import (
+	"crypto/md5"
 	"fmt"
 	"strings"
 	"testing"
@@ -92,5 +93,18 @@ func TestUpstreamsShareClientsOnlyWithSameCookie(t *testing.T) {
 		if got, _ := getWithCookie(b, cookie+"; to=app"); got != want {
 			t.Errorf("with %q, the client reaches the %s server", attributes, got)
 		}
+	}
+}
+
+func TestCookieOfIngressNginxIsReplaced(t *testing.T) {
+	t.Parallel()
+	own, _ := startClosingBackend(t, "own")
+	other, _ := startClosingBackend(t, "other")
+	b := lbtest.Start(t, appConf("server "+own+" drain; server "+other+"; sticky cookie id; sticky_accept_ingress_nginx shop-web-80;", ""))
+	cookie := fmt.Sprintf("id=%x|0123456789abcdef", md5.Sum([]byte("shop-web-80"+own)))
+	first, replacement := getWithCookie(b, cookie)
+	second, _ := getWithCookie(b, replacement)
+	if first != "own" || second != "own" || replacement == cookie {
+		t.Errorf("the client reaches the %s server, and with %s the %s one", first, replacement, second)
 	}
 }

@@ -69,7 +69,9 @@ func (d *document) unpack() error {
 	return json.NewDecoder(io.LimitReader(r, maxEscapedBytes)).Decode(&d.Servers)
 }
 
-func (d *document) hasEnded() bool { return d.State == rollreport.Succeeded || d.State == rollreport.Failed }
+func (d *document) hasEnded() bool {
+	return d.State == rollreport.Succeeded || d.State == rollreport.Failed
+}
 
 // after returns the document that follows d, which may be zero, when a report arrives for an upstream.
 func (d *document) after(key config.UpstreamKey, report rollreport.Report, actor string, now time.Time) (document, error) {
