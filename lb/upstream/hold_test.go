@@ -49,7 +49,7 @@ func (f *holdFixture) startSticky(name, route string) {
 
 // refuse fails a request's attempt to connect, and retries it.
 func (f *holdFixture) refuse(name string) {
-	a := f.args[name]
+	a := f.argsOf(name)
 	f.upstream.Pool().Release(a, AttemptOutcome{Now: f.now(), HeaderTime: -1, Failed: true, Unreachable: true})
 	a.Now = f.now()
 	go f.pick(name, a, nil)
@@ -58,7 +58,7 @@ func (f *holdFixture) refuse(name string) {
 
 func (f *holdFixture) expectDetour(name string, want bool) {
 	f.t.Helper()
-	if got := f.upstream.Pool().IsDetour(f.args[name]); got != want {
+	if got := f.upstream.Pool().IsDetour(f.argsOf(name)); got != want {
 		f.t.Errorf("%s: IsDetour is %v", name, got)
 	}
 }
@@ -224,7 +224,7 @@ func TestResponseEndsRunOfFailures(t *testing.T) {
 			f.expectDetour("r", true)
 			f.startSticky("ok", "a")
 			f.expect("r a", "r b", "ok a")
-			f.upstream.Pool().RecordAttemptAccepted(f.args["ok"], f.now())
+			f.upstream.Pool().RecordAttemptAccepted(f.argsOf("ok"), f.now())
 			f.endRequest("ok", false)
 			time.Sleep(time.Second)
 		}

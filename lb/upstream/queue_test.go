@@ -56,6 +56,12 @@ func (w *queueFixture) pick(name string, a *PickArgs, canceled <-chan struct{}) 
 	w.events = append(w.events, name+" "+peer.ServerName)
 }
 
+func (w *queueFixture) argsOf(name string) *PickArgs {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.args[name]
+}
+
 // endRequest finishes a request that has a peer.
 func (w *queueFixture) endRequest(name string, failed bool) {
 	w.mu.Lock()
