@@ -1,6 +1,7 @@
 package sticky
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
@@ -15,7 +16,7 @@ type cookieScope struct{ domain, path string }
 
 // Add records the attributes of an upstream's cookie.
 func (m CookieScopes) Add(upstream config.UpstreamKey, domain, path string) {
-	m[upstreamTagOf(upstream)] = cookieScope{domain: ascii.ToLower(strings.TrimPrefix(domain, ".")), path: path}
+	m[upstreamTagOf(upstream)] = cookieScope{domain: ascii.ToLower(strings.TrimPrefix(domain, ".")), path: cmp.Or(path, "/")}
 }
 
 // differ reports whether two upstreams are known to set different cookies.

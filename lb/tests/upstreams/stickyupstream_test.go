@@ -81,7 +81,7 @@ func TestUpstreamsShareClientsOnlyWithSameCookie(t *testing.T) {
 	t.Parallel()
 	draining, _ := startClosingBackend(t, "draining")
 	other, _ := startClosingBackend(t, "other")
-	for attributes, want := range map[string]string{"": "draining", "expires=1h": "draining", "path=/app": "other", "domain=a": "other"} {
+	for attributes, want := range map[string]string{"": "draining", "path=/": "draining", "path=/app": "other", "domain=a": "other"} {
 		b := lbtest.Start(t, fmt.Sprintf(`http {
 			upstream site { server %s; sticky cookie id; }
 			upstream app { server %[1]s drain; server %s; sticky cookie id %s; }
