@@ -21,6 +21,7 @@ func (c *Consensus) forgetRemovedNodes(i *raftInstance, health *livenessTracker)
 	}
 	maps.DeleteFunc(health.nodes, func(id state.NodeID, _ nodeLiveness) bool { return isGone(id) })
 	i.closeObsoleteConns(isGone)
+	i.heartbeats.forget(isGone)
 	c.reportedAddrs.forget(isGone)
 	c.leavingNodes.forget(isGone)
 	c.fence.forget(isGone, epochReportTTL*c.opts.Timeouts.Heartbeat)
@@ -54,6 +55,12 @@ func (l *streamLayer) hasDialed(match func(state.NodeID) bool) bool {
 		}
 	}
 	return false
+}
+
+func (h *heartbeatTracker) forget(isGone func(state.NodeID) bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.accepted, func(id state.NodeID, _ uint64) bool { return isGone(id) })
 }
 
 func (b *selfReportedAddrs) forget(isGone func(state.NodeID) bool) {

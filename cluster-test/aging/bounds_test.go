@@ -25,7 +25,7 @@ func bounds() []bound {
 	return []bound{
 		{row: "Statistics", names: `file statistics\.log|^heap .*(node/history\.|monitor\.\(\*Service\)\.handleCopies)`, keptFor: day},
 		{row: "Statistics", names: `^heap objects config\.unescape `, keptFor: day}, // the names of the series
-		{row: "Events", names: `^heap .*(Event|recordPhaseChange|recordDiscoveryChange|logMemberChanges|addFinding)`},
+		{row: "Events", names: `^heap .*(Event|eventsSince|recordPhaseChange|recordDiscoveryChange|logMemberChanges|addFinding)`},
 		{row: "Departed addresses", names: `^heap .*lb/upstream\.(\(\*(pastUses|formerIDs)\)|Addr\.String)`, keptFor: day + time.Hour},
 		{row: "Departed servers", names: `^heap .*lb/upstream\.(\(\*Pool\)\.rememberStickyIDs|plainStickyID)`},
 		{row: "The audit log", names: `file audit\.journal|^heap .*node/feature/audit\.|^heap \w+ net/http\.\(\*conn\)\.serve$`},
@@ -43,7 +43,10 @@ func bounds() []bound {
 }
 
 // fixedTables matches tables of a fixed size, whose parts are allocated on first use.
-var fixedTables = regexp.MustCompile(`^heap .*(lb/httpserver\.\(\*location(Shard|Counter)\)|trafficWindow\)|TrafficMeter\)|newSessionQueue\))`)
+var fixedTables = regexp.MustCompile(`^heap .*(lb/httpserver\.\(\*location(Shard|Counter)\)|trafficWindow\)|TrafficMeter\))`)
+
+// readBuffer matches the buffer of a TLS connection, which grows with its largest message. A leaked connection shows at other sites.
+const readBuffer = "heap bytes node/transport.(*Conn).Read"
 
 // noise returns the growth of an item that proves nothing. One goroutine, entry or line per round exceeds it, and so does one object
 // per round, unless its site has many others.
@@ -71,7 +74,8 @@ func checkGrowth(t *testing.T, p plan, early, late sizes) {
 			return (b.keptFor == 0 || b.keptFor > p.warmUp()) && regexp.MustCompile(b.names).MatchString(name)
 		}
 		hasGrown := late[at]-early[at] > noise(at.kind, early[at], rounds)
-		if hasGrown && !fixedTables.MatchString(name) && !slices.ContainsFunc(bounds(), isExcused) {
+		hasFixedLimit := fixedTables.MatchString(name) || name == readBuffer
+		if hasGrown && !hasFixedLimit && !slices.ContainsFunc(bounds(), isExcused) {
 			t.Errorf("%s: grew from %d to %d in %d rounds", name, early[at], late[at], rounds)
 		}
 	}

@@ -146,7 +146,6 @@ func New(o Options) *Cluster {
 		vipHandover:      o.InheritedVIPs,
 		rpcHandlers:      map[string]transport.Handler{},
 		membersOnlyRPCs:  map[string]bool{},
-		lastMemberStates: map[string]memberState{},
 		versionState:     func() VersionState { return VersionCommitted },
 		metaChanged:      make(chan struct{}, 1),
 		factsChanged:     make(chan struct{}, 1),

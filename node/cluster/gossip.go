@@ -81,11 +81,13 @@ type memberState struct {
 
 // logMemberChanges logs nodes that came up, restarted, stopped or failed.
 func (c *Cluster) logMemberChanges(members []gossip.Member) {
+	earlier := c.lastMemberStates
+	c.lastMemberStates = make(map[string]memberState, len(members))
 	for _, m := range members {
 		if m.ID == string(c.SelfID()) {
 			continue
 		}
-		before, known := c.lastMemberStates[m.ID]
+		before, known := earlier[m.ID]
 		c.lastMemberStates[m.ID] = memberState{alive: m.Alive, bootCount: m.Boot}
 		switch {
 		case m.Alive && (!known || !before.alive):

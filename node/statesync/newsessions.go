@@ -131,6 +131,9 @@ func (q *newSessionQueue) endPush(node string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.pushes[node]--
+	if q.pushes[node] == 0 {
+		delete(q.pushes, node)
+	}
 }
 
 // sendNewSessions sends the batches of a zone until there is none.
