@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/feature/rolls"
 )
 
 // invariant is the number of one of the "Guarantees" in docs/reference/clustering.md.
@@ -157,6 +158,7 @@ func (r *run) checkRepaired() {
 	r.promises.failed = nil
 	r.setKey(r.running()[0])
 	r.checkClosedServers()
+	r.awaitInvariant(truthfulStatus, reportTime, r.checkHealthy) // the warnings of rolls have ended too
 	r.awaitInvariant(clientsServed, voterSettleTime, r.checkDiscovery)
 	r.observeFor(max(time.Until(r.promises.servedFrom), time.Until(r.promises.outOfStepAt.Add(spreadTime))) + observeInterval)
 	for _, n := range r.running() {
@@ -183,7 +185,8 @@ func (r *run) checkHealthy() error {
 			return fmt.Errorf("%s: %w", n, err)
 		}
 		for _, p := range health.Problems {
-			if p.Kind != failover.KindVIPHookFailed { // a node that does not hold the address reports that for ten minutes
+			awaitsOperator := r.deployment.mayHaveLeftServers && (p.Kind == rolls.KindRollAbandoned || p.Kind == rolls.KindRollFailed)
+			if !awaitsOperator && p.Kind != failover.KindVIPHookFailed { // a node that does not hold the address reports that for ten minutes
 				return fmt.Errorf("%s reports %s: %s", n, p.Kind, p.Description())
 			}
 		}
