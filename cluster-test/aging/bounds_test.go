@@ -55,6 +55,9 @@ func noise(k kind, before, rounds int64) int64 {
 	case heapObjects:
 		return rounds*2/3 + before/3
 	case heapBytes:
+		if before == 0 { // a buffer that is replaced between the rounds is in the profile only by chance
+			return quietProfileRate
+		}
 		return 128*rounds + before/3
 	case fileBytes, stateBytes, outputBytes:
 		return 16*rounds + before/10
