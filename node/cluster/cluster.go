@@ -255,6 +255,7 @@ func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error
 	c.onStop("leave gossip", c.leaveGossip)
 	resolved := sync.OnceFunc(func() { close(c.joinAddrsResolved) })
 	c.Go("node discovery", func() { c.discoverNodes(ctx, resolved) })
+	c.Go("seed lookups", func() { c.followSeedsUntilMember(ctx) })
 	c.Go("cluster maintenance", func() { c.runPeriodicTasks(ctx) })
 	c.Go("gossip metadata", func() { c.sendMetaChanges(ctx) })
 	c.Go("membership tracking", func() { members.run(ctx) })

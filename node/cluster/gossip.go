@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -255,20 +254,15 @@ func (c *Cluster) JoinGossip(ctx context.Context, linkAddr string) {
 // discoverNodes looks for other nodes until ctx is done. It resolves the `join` names each time, because DNS may
 // change, and then calls resolved.
 func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
-	conf := c.Config()
 	lastErr := ""
 	var firstRound sync.Once
 	c.Gossip().JoinLoop(ctx, func() []string {
-		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		targets, err := resolveJoinAddrs(limit, c.startupResources.host.Resolver(), conf)
+		seeds, err := c.lookUpSeeds(ctx)
 		if err != nil && err.Error() != lastErr {
 			lastErr = err.Error()
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 		}
-		seeds := slices.Clone(targets)
-		targets = slices.DeleteFunc(targets, func(at netip.AddrPort) bool { return at == conf.Listen })
-		c.joinAddrs.Store(&targets)
+		targets := c.setJoinAddrs(seeds)
 		c.joinAddrsComplete.Store(!isLookupFailure(err))
 		resolved()
 		if c.RejectionReason() != "" && c.State().Cluster().ID == "" {

@@ -9,9 +9,43 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/retry"
+	"github.com/weir-lb/weir/internal/tick"
 )
+
+const (
+	seedLookupTimeout  = 5 * time.Second
+	minSeedLookupDelay = 500 * time.Millisecond
+	maxSeedLookupDelay = 5 * time.Second
+)
+
+// lookUpSeeds returns the result of resolveJoinAddrs for this node.
+func (c *Cluster) lookUpSeeds(ctx context.Context) ([]netip.AddrPort, error) {
+	ctx, cancel := context.WithTimeout(ctx, seedLookupTimeout)
+	defer cancel()
+	return resolveJoinAddrs(ctx, c.startupResources.host.Resolver(), c.Config())
+}
+
+// setJoinAddrs makes LinkAddrs include the seeds other than this node, and returns them.
+func (c *Cluster) setJoinAddrs(seeds []netip.AddrPort) []netip.AddrPort {
+	others := slices.DeleteFunc(slices.Clone(seeds), func(at netip.AddrPort) bool { return at == c.Config().Listen })
+	c.joinAddrs.Store(&others)
+	return others
+}
+
+// followSeedsUntilMember repeats the lookups while this node belongs to no cluster. discoverNodes looks rarely once gossip has found
+// any node, but that one may be new too, and DNS may list the founder later.
+func (c *Cluster) followSeedsUntilMember(ctx context.Context) {
+	backoff := retry.Backoff{Min: minSeedLookupDelay, Max: maxSeedLookupDelay, Factor: 1.25}
+	for delay := backoff.Min; tick.Sleep(ctx, delay) && c.State().Cluster().ID == ""; delay = backoff.Next(delay) {
+		if seeds, err := c.lookUpSeeds(ctx); !isLookupFailure(err) { // discoverNodes logs the errors
+			c.setJoinAddrs(seeds)
+		}
+	}
+}
 
 // joinResolver is the part of net.Resolver used to find other nodes. It is the system resolver; `resolver` directives
 // apply only to upstreams.
