@@ -31,6 +31,8 @@ func (n *Node) newACMEFeature(env *admin.Env, plane *dataPlane) *acme.Feature {
 		Tasks:           n.tasks,
 		Audit:           env.Audit,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
+
+		HasJoiningReplicas: func() bool { return n.cluster.IsReplica() && n.cluster.Raft().NumJoining() > 0 },
 	})
 	plane.acme.manager = manager
 	plane.acme.responder = responder

@@ -22,6 +22,9 @@ type Options struct {
 	Keyval          KeyvalLookup
 	Tasks           *task.Supervisor   // may be nil
 	Audit           func(admin.Action) // may be nil
+
+	// HasJoiningReplicas reports whether replicas of an Ingress controller are not members yet. They already get clients. It may be nil.
+	HasJoiningReplicas func() bool
 }
 
 // Manager orders and renews the configured certificates while its node is the Raft leader.

@@ -106,6 +106,10 @@ func (m *Manager) awaitConfirmations(ctx context.Context, list []challenge) (pro
 			problems = append(problems, name+" "+problem)
 			timeout = max(timeout, p.confirmationTimeout())
 		}
+		if m.opts.HasJoiningReplicas != nil && m.opts.HasJoiningReplicas() {
+			problems = append(problems, "a replica has not joined the cluster yet")
+			timeout = confirmationTimeout
+		}
 		if time.Since(start) >= timeout {
 			return problems, nil
 		}

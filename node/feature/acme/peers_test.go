@@ -116,6 +116,24 @@ func TestValidationWaitsOnlyWhileANodeCanCatchUp(t *testing.T) {
 	}
 }
 
+func TestValidationWaitsForJoiningReplicas(t *testing.T) {
+	t.Parallel()
+	list := []challenge{{Type: config.ChallengeHTTP01, Name: "a.test", Token: "token", KeyAuthorization: "token.key"}}
+	for _, joinTime := range []time.Duration{0, 5 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newTestManager(t, "", &fakeCluster{})
+			start := time.Now()
+			m.opts.HasJoiningReplicas = func() bool { return time.Since(start) < joinTime }
+			mustWrite(t, m.opts.Store, (&order{Challenges: list}).toStoreWrite("id"))
+			problems, err := m.awaitConfirmations(t.Context(), list)
+			took := time.Since(start).Truncate(time.Second)
+			if err != nil || took != min(joinTime, confirmationTimeout) || (problems != nil) != (joinTime > confirmationTimeout) {
+				t.Errorf("with a replica that joins after %v: got %q, %v after %v", joinTime, problems, err, took)
+			}
+		})
+	}
+}
+
 func TestNodeThatIsBehindAnswersFetchedChallenges(t *testing.T) {
 	t.Parallel()
 	withToken := func(token string) store.Write {
