@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -149,6 +150,7 @@ func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
 // runReconcileLoop keeps this node on the configuration version that the replicated catalog assigns to it.
 func (s *Service) runReconcileLoop(ctx context.Context) {
 	lastStep := s.currentPhase()
+	began := time.Now()
 	for ctx.Err() == nil {
 		changed := s.Store.Changed()
 		interval := s.reconcile(ctx)
@@ -157,7 +159,7 @@ func (s *Service) runReconcileLoop(ctx context.Context) {
 			tick = time.After(interval)
 			s.localState.withLock(func() { s.localState.traffic.recordIfDue(s.Host.Traffic) })
 		}
-		lastStep = s.recordPhaseChange(lastStep)
+		lastStep = s.recordPhaseChange(lastStep, began)
 		select {
 		case <-ctx.Done():
 		case <-changed:
@@ -463,7 +465,8 @@ func (s *Service) currentPhase() rolloutPhase {
 }
 
 // recordPhaseChange logs the phase of the latest rollout and adds it to the history of events, if it differs from last.
-func (s *Service) recordPhaseChange(last rolloutPhase) rolloutPhase {
+// It leaves out what happened before since, which a node that joins or returns replays from the Raft log.
+func (s *Service) recordPhaseChange(last rolloutPhase, since time.Time) rolloutPhase {
 	c, err := s.sharedCatalog()
 	if err != nil || len(c.Rollouts) == 0 {
 		return last
@@ -473,6 +476,7 @@ func (s *Service) recordPhaseChange(last rolloutPhase) rolloutPhase {
 	level := errorlog.Notice
 	switch {
 	case last == rolloutPhase{r.ID, r.Phase} || r.DryRun:
+	case cmp.Or(r.Ended, r.Started).Before(since.Truncate(time.Second)): // Started has whole seconds
 	case r.Phase == WatchingCanary:
 		text = fmt.Sprintf("version %d, applied by %s, is being watched for errors on node %s", r.Version, r.Actor, r.Canary)
 	case r.Phase == Done:
