@@ -48,6 +48,9 @@ var fixedTables = regexp.MustCompile(`^heap .*(lb/httpserver\.\(\*location(Shard
 // readBuffer matches the buffer of a TLS connection, which grows with its largest message. A leaked connection shows at other sites.
 const readBuffer = "heap bytes node/transport.(*Conn).Read"
 
+// totalsTable begins the name of a hash table that keeps the size of its busiest time. A leaked total shows at the site of its counters.
+const totalsTable = "heap bytes node/history.(*nodeRecord).mergeTotals "
+
 // noise returns the growth of an item that proves nothing. One goroutine, entry or line per round exceeds it, and so does one object
 // per round, unless its site has many others.
 func noise(k kind, before, rounds int64) int64 {
@@ -77,7 +80,7 @@ func checkGrowth(t *testing.T, p plan, early, late sizes) {
 			return (b.keptFor == 0 || b.keptFor > p.warmUp()) && regexp.MustCompile(b.names).MatchString(name)
 		}
 		hasGrown := late[at]-early[at] > noise(at.kind, early[at], rounds)
-		hasFixedLimit := fixedTables.MatchString(name) || name == readBuffer
+		hasFixedLimit := fixedTables.MatchString(name) || name == readBuffer || strings.HasPrefix(name, totalsTable)
 		if hasGrown && !hasFixedLimit && !slices.ContainsFunc(bounds(), isExcused) {
 			t.Errorf("%s: grew from %d to %d in %d rounds", name, early[at], late[at], rounds)
 		}
