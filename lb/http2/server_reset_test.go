@@ -3,6 +3,7 @@ package http2
 import (
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-lb/weir/lb/multiplex"
@@ -39,5 +40,41 @@ func TestResetWhileHeaderBlocked(t *testing.T) {
 	fill()
 	if err := s.waitForOutputQueueSpace(); err != multiplex.ErrClientReset || c.numResetIDsRecorded != 0 {
 		t.Errorf("%v, after %d resets", err, c.numResetIDsRecorded)
+	}
+}
+
+// A client that has an early response resets the stream instead of sending the rest of its request.
+func TestResetAfterCompleteResponseFailsOnlyTheRequestBody(t *testing.T) {
+	t.Parallel()
+	for _, isComplete := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			var bodyErr error
+			results := map[string]error{}
+			r := newServerTester(t, func(s *ServerStream) {
+				s.Request.Response.Status = 413
+				if s.WriteHeader(&multiplex.ResponseHeaderOptions{}) != nil || s.Write([]byte("too large"), isComplete) != nil {
+					t.Error("the response cannot be written")
+				}
+				_, bodyErr = s.ReadWithTimeout(time.Minute)
+				results["Flush"] = s.Flush()
+				results["Finish"] = s.Finish(true)
+				results["Err"] = s.Err()
+			})
+			r.start()
+			for _, frame := range []string{"H1 :method=POST :scheme=https :path=/ :authority=a", "R1 0"} {
+				if err := r.send(frame); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+			}
+			if bodyErr != multiplex.ErrClientReset {
+				t.Errorf("complete %v: the request body ends with %v", isComplete, bodyErr)
+			}
+			for method, err := range results {
+				if (err == nil) != isComplete {
+					t.Errorf("complete %v: %s returns %v", isComplete, method, err)
+				}
+			}
+		})
 	}
 }

@@ -33,6 +33,7 @@ type ServerStream struct {
 	bytesSent           int64 // response bytes, including framing
 	recvClosed          bool
 	sendClosed          bool
+	responseEnded       bool // END_STREAM has been queued; sendClosed is also set by a reset
 	readCancelled       bool
 	discardBody         bool // incoming data is dropped
 	bodyBytesReceived   int64
@@ -66,6 +67,7 @@ func (s *ServerStream) init(c *ServerConn, id uint32) {
 	s.bodyErr = nil
 	s.recvClosed = false
 	s.sendClosed = false
+	s.responseEnded = false
 	s.readCancelled = false
 	s.discardBody = false
 	s.bodyRemaining = -1
@@ -199,10 +201,18 @@ func (s *ServerStream) BytesSent() int64 {
 	return s.bytesSent
 }
 
-// Err returns the reason the stream ended prematurely, or nil.
+// Err returns the reason the response ended prematurely, or nil.
 func (s *ServerStream) Err() error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
+	return s.responseErr()
+}
+
+// responseErr is Err with c.mu held. A client that has the whole response may reset the stream instead of ending its request.
+func (s *ServerStream) responseErr() error {
+	if s.responseEnded {
+		return nil
+	}
 	return s.err
 }
 

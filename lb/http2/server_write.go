@@ -35,7 +35,7 @@ func (s *ServerStream) write(p []byte, end bool) error {
 	if _, stalled := s.enqueueData(p, end, s.SendTimeout); stalled {
 		s.resetOnTimeout()
 	}
-	return s.err
+	return s.responseErr()
 }
 
 // WriteOrBuffer is like Write, for callers that a slow client must not block. It always accepts all of p. slow reports
@@ -73,7 +73,7 @@ func (s *ServerStream) Finish(end bool) error {
 			s.resetOnTimeout()
 		}
 	}
-	return s.err
+	return s.responseErr()
 }
 
 // Flush sends the connection's queued output without blocking.
@@ -82,7 +82,7 @@ func (s *ServerStream) Flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.flush()
-	return s.err
+	return s.responseErr()
 }
 
 // enqueueData appends DATA frames while it can, and then fills the stream's buffer. If that is full, it waits up to
@@ -195,6 +195,7 @@ func (s *ServerStream) ReleaseConnLimits() {
 func (s *ServerStream) endResponse() {
 	s.Request.ReleaseLimitConnSlots()
 	s.sendClosed = true
+	s.responseEnded = true
 	if s.recvClosed {
 		s.c.removeStream(s)
 	}
