@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -99,6 +100,11 @@ func failedLogins() []failedLogin {
 	}
 }
 
+// randomParameter matches the parameters of a login that are 32 random bytes in base64. By chance, one may contain the beginning of a JWT.
+var randomParameter = regexp.MustCompile(`\b(state|nonce|code_challenge)=[\w-]{43}([^\w.-])`)
+
+func withoutRandomParameters(log string) string { return randomParameter.ReplaceAllString(log, "$2") }
+
 func TestInvalidTokensAndCallbacks(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1, "userinfo on;", defaultServer)
@@ -119,7 +125,7 @@ func TestInvalidTokensAndCallbacks(t *testing.T) {
 		}
 	}
 	for _, secret := range []string{"eyJ", "access-", "refresh-", oidctest.ClientSecret} {
-		if strings.Contains(log.String(), secret) {
+		if strings.Contains(withoutRandomParameters(log.String()), secret) {
 			t.Errorf("the log has %q", secret)
 		}
 	}

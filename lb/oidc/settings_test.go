@@ -81,7 +81,7 @@ func TestDebugLogHasNoTokens(t *testing.T) {
 	n := s.nodes[0]
 	n.Errors.Await(t, "content: logout_uri of oidc_provider idp")
 	for _, secret := range []string{"eyJ", "access-", "refresh-", cookie} {
-		if strings.Contains(n.Errors.String()+n.Access.String(), secret) {
+		if strings.Contains(withoutRandomParameters(n.Errors.String()+n.Access.String()), secret) {
 			t.Errorf("a log has %q", secret)
 		}
 	}
