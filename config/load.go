@@ -116,6 +116,7 @@ func (p *parser) newBuilder(cfg *Config) *builder {
 func (b *builder) finish() (*Config, error) {
 	cfg := b.cfg
 	cfg.reportLookalikes(b.lookalikeChars)
+	cfg.reportForeignFiles()
 	cfg.sortDiagnostics()
 	cfg.redactDiagnostics()
 	if len(cfg.Errors) > 0 {
