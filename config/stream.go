@@ -83,7 +83,7 @@ func streamDirectives(http []directiveSpec) []directiveSpec {
 			"geoip2 geoip_country geoip_city geoip_org"),
 		reuse(InStreamServer, "listen server_name status_zone set health_check"),
 		reuse(InStreamUpstream, "server zone resolver resolver_timeout state least_conn hash random least_time outlier_detection health_check "+
-			"retry_budget retry_avoid_failed failover"),
+			"retry_budget retry_avoid_failed failover expect_healthy"),
 		reuse(inStreamAndServer, "allow deny set_real_ip_from limit_conn limit_conn_log_level limit_conn_dry_run "+
 			"access_log error_log resolver resolver_timeout"),
 		reuse(inStreamAndServer, "proxy_connect_timeout proxy_next_upstream_tries "+

@@ -49,6 +49,8 @@ type Upstream struct {
 
 	RetryAvoidsFailed bool // a retry prefers the servers whose last attempt has not failed
 
+	ExpectHealthy HealthExpectation
+
 	// CheckServers has a synthetic virtual server, without listeners, for each health_check in the upstream block; see
 	// setUpstreamHealthCheck.
 	CheckServers   []*Server
@@ -82,6 +84,12 @@ type Keepalive struct {
 	Timeout     time.Duration
 }
 
+// HealthExpectation holds the expect_healthy directive of an upstream. It affects only the health summary.
+type HealthExpectation struct {
+	Servers int  // how many servers should pass their health checks; 0 without the directive
+	OrMore  bool // a larger number is no problem
+}
+
 // Queue configures the queue in which requests wait while no server is available.
 type Queue struct {
 	Pos     Pos
@@ -112,6 +120,7 @@ func upstreamDirectives() []directiveSpec {
 		spec("resolver_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.ResolverTimeout })),
 		spec("queue", args1|args2, setQueue),
 		spec("drain_removed", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.DrainRemoved })),
+		spec("expect_healthy", args1|args2, setExpectHealthy),
 		spec("failover", args1, enumSetter(func(s *blockScope) *FailoverMode { return &s.upstream.Failover }, failoverModes...)),
 		spec("sticky_backup", args1, invertedFlagSetter(func(s *blockScope) *bool { return &s.upstream.NoStickyBackup })),
 		spec("retry_avoid_failed", args1, flagSetter(func(s *blockScope) *bool { return &s.upstream.RetryAvoidsFailed })),
@@ -217,6 +226,19 @@ func setKeepalive(s *blockScope, d *Directive) error {
 		s.addCompatibilityNote(d, "keepalive ... local", Ignored,
 			"idle connections are shared between locations only if their upstream connection settings are the same")
 	}
+	return nil
+}
+
+func setExpectHealthy(s *blockScope, d *Directive) error {
+	n, ok := parseNumber(d.Args[0])
+	if !ok || n == 0 {
+		return d.Pos.Errorf(`invalid value "%s" in "%s" directive, it must be a number of at least 1`, d.Args[0], d.Name)
+	}
+	orMore := len(d.Args) == 2
+	if orMore && d.Args[1] != "or_more" {
+		return invalidParam(d, d.Args[1])
+	}
+	s.upstream.ExpectHealthy = HealthExpectation{Servers: n, OrMore: orMore}
 	return nil
 }
 

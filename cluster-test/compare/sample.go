@@ -272,6 +272,7 @@ func excludedDirectives() map[string]string {
 			"dashboard", "proxy_cache_heuristic", "proxy_cache_rfc", "ready", "live", "shutdown_delay", "cluster", "data", "sticky_key",
 			"sticky_accept", "sticky_accept_ingress_nginx", "sticky_upstream", "sticky_hold",
 			"sticky_backup", "drain_removed", "release_key", "release_force", "outlier_detection",
+			"expect_healthy",
 			"unavailable_status", "retry_budget", "join", "expect", "address", "dns", "node", "name", "secret", "api_listen", "audit_log", "viewer_group",
 			"bgp", "local_as", "router_id", "hold_time", "announce", "community", "neighbor", "retry_avoid_failed", "add_header_lines", "failover"},
 		scripts: {"ancient_browser", "ancient_browser_value", "log_subrequest", "modern_browser", "modern_browser_value", "random_index", "secure_link_secret",

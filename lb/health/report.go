@@ -46,6 +46,8 @@ type ProbeResult struct {
 	Detail  string        // optional extra text for the log
 	Latency time.Duration
 	Drains  bool // the probe has passed, and the response asks for no new clients
+
+	isUnexpectedResponse bool // Detail says that the response of a stream server did not match, and needs no other text
 }
 
 // Passed reports whether the probe succeeded.
@@ -56,6 +58,8 @@ func (f ProbeResult) describe() string {
 	switch {
 	case f.Detail == "":
 		return f.Reason.String()
+	case f.isUnexpectedResponse:
+		return f.Detail
 	case f.Reason == ReasonRefused, f.Reason == ReasonUnreachable && strings.HasPrefix(f.Detail, "connect() "): // The error text already names the reason.
 		return f.Detail
 	}

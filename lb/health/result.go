@@ -125,7 +125,10 @@ func (c *Checker) recordResult(t *probeTask, f ProbeResult, now time.Time) {
 		s.lastFailedAt = now
 		s.checkedUpstream.upstream.RecordFailedCheck(s.peer, now.Sub(t.startedAt))
 		s.graceEnd = time.Time{}
-		s.lastFailure = f.describe() + t.logSuffix()
+		s.lastFailure = f.describe()
+		if !f.isUnexpectedResponse {
+			s.lastFailure += t.logSuffix()
+		}
 	}
 	s.setLocalStatus(combinedStatus(s.probeTasks))
 	switch {

@@ -51,6 +51,8 @@ func (s *checkedPeer) failureDetail() string {
 		return ""
 	case s.localStatus == StatusDown:
 		return s.lastFailure
+	case s.unhealthyReason == ReasonBodyMismatch:
+		return "the response did not match, reported by other nodes"
 	}
 	return s.unhealthyReason.String() + ", reported by other nodes"
 }

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -94,12 +96,48 @@ func (s *StreamProber) awaitExpected(c io.Reader) ProbeResult {
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return ProbeResult{Reason: ReasonRefused}
 		case errors.Is(err, wire.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded):
+			if len(got) > 0 { // a server such as Redis keeps the connection open
+				return s.mismatch(ReasonTimeout, got)
+			}
 			return ProbeResult{Reason: ReasonTimeout}
 		case err != nil && len(got) == 0:
 			return ProbeResult{Reason: failureReasonOf(err), Detail: failureDetailOf(err)}
 		case err != nil:
-			return ProbeResult{Reason: ReasonBodyMismatch}
+			return s.mismatch(ReasonBodyMismatch, got)
 		}
 	}
-	return ProbeResult{Reason: ReasonBodyMismatch}
+	return s.mismatch(ReasonBodyMismatch, got)
+}
+
+func (s *StreamProber) mismatch(reason FailureReason, response []byte) ProbeResult {
+	return ProbeResult{Reason: reason, Detail: "the response did not match: " + responseExcerpt(response, s.Send), isUnexpectedResponse: true}
+}
+
+const (
+	maxExcerptBytes = 48
+	// minEchoBytes is the length from which a part of a response that was also sent is hidden.
+	minEchoBytes = 4
+)
+
+// responseExcerpt returns the start of the first line of a response, quoted as ASCII. It replaces whatever the server has echoed with
+// asterisks, because sent may hold a password.
+func responseExcerpt(response, sent []byte) string {
+	line := bytes.TrimLeft(response, "\r\n")
+	if end := bytes.IndexAny(line, "\r\n"); end >= 0 {
+		line = line[:end]
+	}
+	excerpt := slices.Clone(line[:min(len(line), maxExcerptBytes)])
+	start := 0
+	if bytes.HasPrefix(line, []byte("HTTP/1.")) { // the request has the version too
+		start = len("HTTP/1.1")
+	}
+	for i := start; i < len(excerpt) && i+minEchoBytes <= len(line); i++ {
+		if bytes.Contains(sent, line[i:i+minEchoBytes]) {
+			copy(excerpt[i:], strings.Repeat("*", minEchoBytes))
+		}
+	}
+	if len(line) > len(excerpt) {
+		excerpt = append(excerpt, "..."...)
+	}
+	return strconv.QuoteToASCII(string(excerpt))
 }

@@ -121,6 +121,7 @@ func testedElsewhere() map[string]string {
 		"release_key":                    "lb/tests/upstreams TestReleaseKey",
 		"release_force":                  "lb/tests/upstreams TestReleaseForce",
 		"outlier_detection":              "cluster-test/e2e/management TestOutlierEjection",
+		"expect_healthy":                 "cluster-test/simulation TestExpectHealthy",
 		"retry_avoid_failed":             "lb/tests/upstreams TestRetryAvoidsFailedServers",
 		"retry_budget":                   "lb/tests/upstreams TestRetryBudget",
 		"unavailable_status":             "lb/tests/upstreams TestUnavailableStatus",

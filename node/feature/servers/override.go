@@ -182,6 +182,7 @@ const (
 // ConfigChanged implements admin.ConfigListener. It logs the runtime changes that override the configuration.
 func (svc *Service) ConfigChanged(cfg *config.Config) {
 	svc.etags.reset()
+	svc.setExpectations(cfg)
 	number := svc.numConfigs.Add(1)
 	logOverrides := func() {
 		for _, line := range OverrideWarnings(svc.runtimeChanges(), cfg) {

@@ -25,6 +25,9 @@ const (
 	kindDiscoveryDisagreement = "discovery_disagreement"
 	kindDiscoveryFlapping     = "discovery_flapping"
 	KindStickyMiss            = "sticky_miss"
+	kindTooFewHealthy         = "too_few_healthy"
+	kindTooManyHealthy        = "too_many_healthy"
+	kindNoHealthCheck         = "no_health_check"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -37,6 +40,21 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Warning,
 		Component: "upstream",
 		Action:    "check the application on the server and the network path to it; weir uses it again when it recovers",
+	},
+	kindTooFewHealthy: {
+		Severity:  admin.Warning,
+		Component: "upstream",
+		Action:    `restore a server or add one; "weir upstream list" shows the state of each`,
+	},
+	kindTooManyHealthy: {
+		Severity:  admin.Warning,
+		Component: "upstream",
+		Action:    `check the role of each server, because all that pass receive clients; if that is intended, add "or_more" to "expect_healthy"`,
+	},
+	kindNoHealthCheck: {
+		Severity:  admin.Notice,
+		Component: "upstream",
+		Action:    `add "health_check" to the upstream, or remove "expect_healthy"`,
 	},
 	KindServerDraining: {
 		Severity:  admin.Notice,
@@ -81,7 +99,9 @@ var problemKinds = admin.ProblemKinds{
 
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
-	list := findProblems(svc.upstreamHealth(), svc.syncer.DNSProblems())
+	upstreams := svc.upstreamHealth()
+	unexpected := svc.checkExpectations(upstreams)
+	list := append(findProblems(upstreams, svc.syncer.DNSProblems()), unexpected...)
 	for i, p := range list {
 		if p.Kind != kindDiscoveryFlapping {
 			continue
@@ -129,6 +149,7 @@ type upstreamHealth struct {
 	unresolvedLines          []upstream.Server // nil for a node of an older version
 	retryBudgetExhaustedText string            // description of the retry counts if the retry budget is exhausted, or ""
 	emptyDiscoveryServices   map[string]bool   // the unresolvedNames that are Consul or Kubernetes services
+	hasEnoughHealthy         bool              // expect_healthy makes the unhealthy peers no problem
 }
 
 // upstreamHealth returns the state of the upstreams that may have a problem.
@@ -208,7 +229,9 @@ func (l *problemList) checkUpstream(u *upstreamHealth) {
 	for _, p := range u.unavailablePeers {
 		switch p.State {
 		case "unavail", "ejected", "unhealthy":
-			failing = append(failing, p)
+			if p.State != "unhealthy" || !u.hasEnoughHealthy {
+				failing = append(failing, p)
+			}
 		case "draining":
 			if p.Reason == terminatingReason {
 				continue // a terminating Kubernetes endpoint is normal in a rolling update and needs no operator action

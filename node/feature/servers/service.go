@@ -10,6 +10,7 @@
 //	states.go     the states of the servers on all nodes; search.go adds counters and pages
 //	usage.go      whether the cluster still uses a server; usage_node.go has each node's part
 //	problems.go   health problems; events.go has the events and the server-sent updates
+//	expectation.go  the problems of upstreams with expect_healthy
 package servers
 
 import (
@@ -39,6 +40,7 @@ type Service struct {
 	etags         etagCache
 	store         *store.Store
 	listedQuery   *admin.Query[listedRequest, []state.Target]
+	expectations  atomic.Pointer[healthExpectations]
 	numConfigs    atomic.Uint64 // counts the calls of ConfigChanged
 	viewQuery     *admin.Query[admin.None, PeerHealthView]
 	countersQuery *admin.Query[url.Values, nodeServerCounters]
