@@ -29,6 +29,9 @@ type Main struct {
 	Providers []*DiscoveryProvider
 	DNSHooks  []*DNSHook
 	Locality  string // this node's availability zone; optional
+
+	LocalChecks []*LocalCheck
+	Notifiers   []*Notifier
 }
 
 // WorkerProcessesAuto is "worker_processes auto".

@@ -183,7 +183,7 @@ func allSpecs() []directiveSpec {
 		upstreamDirectives(), stickyDirectives(), healthCheckDirectives(), apiDirectives(), administrationDirectives(), otelDirectives(),
 		ignoredDirectives(), notImplementedDirectives(), refusedDirectives(),
 	)
-	return slices.Concat(http, streamDirectives(http), clusterDirectives(), bgpDirectives(), sharedConfigDirectives())
+	return slices.Concat(http, streamDirectives(http), clusterDirectives(), bgpDirectives(), sharedConfigDirectives(), programDirectives())
 }
 
 // indexSpecs returns all directive specs by name.

@@ -163,6 +163,8 @@ func TestWriteDirectoryMustNotContainProgramsOrSecrets(t *testing.T) {
 	const cluster = "cluster { name c; listen 192.0.2.1; secret secret; data data; "
 	for _, text := range []string{
 		cluster + "} acme_dns_hook h /w/file;",
+		cluster + "} local_check /w/file;",
+		cluster + "} notify /w/file;",
 		cluster + "address 192.0.2.10/24 run=/w/file; }",
 		cluster + "} bgp { local_as 1; announce 203.0.113.10/32; neighbor 192.0.2.2 as=2 password_file=/w/file; }",
 	} {

@@ -94,6 +94,9 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 	if err := bgp.CheckPasswords(cfg.BGP); err != nil {
 		return cfg.RedactError(err)
 	}
+	if err := checkPrograms(cfg, o.Host, nil); err != nil {
+		return err
+	}
 	if err := audit.CheckOutputs(cfg, nil); err != nil {
 		return err
 	}

@@ -47,6 +47,8 @@ func (n *Node) setUpFeatures(plane *dataPlane) error {
 		Files:    n.cluster.Files(),
 		Version:  n.opts.Version,
 		Started:  plane.startTime,
+
+		RunProgram: n.runProgram,
 	}
 	env.ServeAPIRequests(plane.api.Get)
 	a := &api.Admin{Env: env}

@@ -56,6 +56,9 @@ func (pending *pendingConfig) load(n *Node) (err error) {
 		if err != nil {
 			return err
 		}
+		if err := checkPrograms(pending.localConfig, n.opts.Host, n.privsep); err != nil {
+			return err
+		}
 		pending.viewerGroup, err = findViewerGroup(pending.localConfig)
 		if err != nil {
 			return err

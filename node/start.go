@@ -147,6 +147,9 @@ func (n *Node) setUpProcess() error {
 	if err := bgp.CheckPasswords(cfg.BGP); err != nil {
 		return cfg.RedactError(err)
 	}
+	if err := checkPrograms(cfg, n.opts.Host, nil); err != nil { // serving matters more than a check or a notification
+		n.logger.logf(errorlog.Warn, "%v", err)
+	}
 	n.setCrashOutput(cfg)
 
 	if err := n.applyProcessSettings(cfg); err != nil {

@@ -274,6 +274,7 @@ func excludedDirectives() map[string]string {
 			"sticky_backup", "drain_removed", "release_key", "release_force", "outlier_detection",
 			"expect_healthy",
 			"unavailable_status", "retry_budget", "join", "expect", "address", "dns", "node", "name", "secret", "api_listen", "audit_log", "viewer_group",
+			"local_check", "notify",
 			"bgp", "local_as", "router_id", "hold_time", "announce", "community", "neighbor", "retry_avoid_failed", "add_header_lines", "failover"},
 		scripts: {"ancient_browser", "ancient_browser_value", "log_subrequest", "modern_browser", "modern_browser_value", "random_index", "secure_link_secret",
 			"userid_expires", "userid_mark", "more_set_headers", "more_clear_headers", "more_set_input_headers", "more_clear_input_headers",

@@ -26,6 +26,7 @@ type Command struct {
 	Path    string
 	Args    []string
 	Env     []string // all of its environment
+	Stdin   []byte
 	Timeout time.Duration
 	// Unprivileged runs the program without this process's capabilities, and as nobody if this process is root.
 	Unprivileged bool
@@ -54,6 +55,14 @@ func (c Command) Run(ctx context.Context) (output string, err error) {
 	cmd := exec.CommandContext(ctx, c.Path, c.Args...)
 	cmd.Dir = "/"
 	cmd.Env = c.Env
+	if len(c.Stdin) > 0 {
+		in, err := newInputFile(c.Stdin)
+		if err != nil {
+			return "", err
+		}
+		defer in.Close()
+		cmd.Stdin = in
+	}
 	cmd.Stdout = out.file
 	cmd.Stderr = out.file
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: group}

@@ -6,9 +6,11 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
@@ -30,6 +32,9 @@ type Env struct {
 	Host    host.Host
 	Version string
 	Started time.Time
+
+	// RunProgram runs a program of local_check or notify, and returns the end of its output. With "user", the privileged process does.
+	RunProgram func(ctx context.Context, p *config.Program, in hook.Input) (output string, err error)
 
 	// Files is the data directory, for durable.NewFile. The node flushes its files when it stops, and reports those that it cannot save.
 	Files *durable.Dir

@@ -16,5 +16,6 @@
 //	paths.go                     guards against paths that the worker user could redirect
 //	shared.go                    the ports and logs that the node's own file allows a shared configuration
 //	vip.go, upgrade.go           both sides of virtual IPs and of binary upgrades
+//	program.go                   both sides of the programs of local_check and notify
 //	routing.go                   both sides of the loopback addresses and of the sockets of BGP
 package privsep

@@ -59,6 +59,7 @@ type privilegedResources struct {
 	errorLogs     []config.ErrorLog
 	virtualIPs    []config.VirtualIP
 	loopbackAddrs []netip.Addr
+	programs      []*config.Program
 	bgp           *config.BGP          // may be nil
 	sharedConfig  *config.SharedConfig // the shared_config block, which limits the files and ports that the cluster-wide configuration may use; may be nil
 }
@@ -67,7 +68,7 @@ func listPrivilegedResources(cfg *config.Config) *privilegedResources {
 	inv := &privilegedResources{
 		fileIndex: map[configuredFile]uint32{}, pidFile: cfg.PID,
 		maxOpenFiles: totalOpenFileLimit(&cfg.Main), errorLogs: cfg.ErrorLogs, sharedConfig: cfg.Shared,
-		loopbackAddrs: cfg.LoopbackAddrs(), bgp: cfg.BGP,
+		loopbackAddrs: cfg.LoopbackAddrs(), bgp: cfg.BGP, programs: cfg.Programs(),
 	}
 	if cfg.Cluster != nil {
 		inv.virtualIPs = cfg.Cluster.Addresses

@@ -59,6 +59,8 @@ const (
 	opOpenBGPSocket        // start a connection to the BGP neighbor with the index in Item
 	opOpenSteeringConn     // open a connection for passing on packets; see steering.go
 	opMarkListener         // call steerer.MarkListener for the attached socket
+	opCheckProgram         // call hook.CheckProgram for the program with the index in Item
+	opRunProgram           // open a connection for one run of that program; see program.go
 )
 
 // itemOldProcessPIDFile is the Item value with which opWritePID writes the old process's pid file.

@@ -54,6 +54,8 @@ type privilegedServer struct {
 	account       *WorkerAccount // user of the serving process
 	lastConfigNum uint32
 
+	runningPrograms atomic.Int32
+
 	mu                   sync.Mutex // not held during file reads, which may block, as on a named pipe
 	resourcesByConfigNum map[uint32]*privilegedResources
 	activeConfigNum      uint32        // 0 until a configuration is committed
@@ -188,6 +190,9 @@ func (s *privilegedServer) handleConfigScopedRequest(req *incomingRequest) (text
 		return nil, f, err
 	case opOpenSharedConfigLog:
 		f, err = s.openSharedConfigLog(inv, req.path)
+		return nil, f, err
+	case opCheckProgram, opRunProgram:
+		f, err = s.handleProgramRequest(inv, &req.privRequest)
 		return nil, f, err
 	}
 	s.mu.Lock()

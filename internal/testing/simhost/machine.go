@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/testing/simlan"
 )
 
@@ -28,7 +29,7 @@ type Machine struct {
 	network *Network
 	nic     *simlan.NIC
 	faults  faultList
-	hooks   sync.Map // Hook by path
+	hooks   sync.Map // Program by path
 
 	pageCache      atomic.Pointer[PageCache] // nil if the disk loses nothing
 	carrierFaults  atomic.Int32
@@ -61,7 +62,15 @@ func newMachine(n *Network, addr netip.Addr) *Machine {
 type Hook func(ctx context.Context, args []string) (output string, err error)
 
 // InstallHook makes a function the program at path.
-func (m *Machine) InstallHook(path string, run Hook) { m.hooks.Store(path, run) }
+func (m *Machine) InstallHook(path string, run Hook) {
+	m.InstallProgram(path, func(ctx context.Context, command hook.Command) (string, error) { return run(ctx, command.Args) })
+}
+
+// Program is a Hook that also sees its standard input and its environment.
+type Program func(ctx context.Context, command hook.Command) (output string, err error)
+
+// InstallProgram is like InstallHook.
+func (m *Machine) InstallProgram(path string, run Program) { m.hooks.Store(path, run) }
 
 // Unplug removes all network cables.
 func (m *Machine) Unplug() (repair func()) {

@@ -126,7 +126,7 @@ func (p *Process) RunHook(ctx context.Context, command hook.Command) (string, er
 	if !ok {
 		return "", &fs.PathError{Op: "fork/exec", Path: command.Path, Err: syscall.ENOENT}
 	}
-	return run.(Hook)(ctx, command.Args)
+	return run.(Program)(ctx, command)
 }
 
 // AccessDisk implements host.Machine.

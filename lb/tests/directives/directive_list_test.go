@@ -193,6 +193,8 @@ func testedElsewhere() map[string]string {
 		"mqtt_rewrite_buffer_size":       "lb/tests/stream TestStreamMQTT",
 		"mqtt_set_connect":               "lb/tests/stream TestStreamMQTT",
 		"api_listen":                     process + "TestAPIPortFollowsReloadsAndUpgrades",
+		"local_check":                    "node/privsep TestPrivsepKillsCanceledProgram",
+		"notify":                         "node/privsep TestPrivsepRunsOnlyConfiguredPrograms",
 		"viewer_group":                   process + "TestViewerGroup",
 		"audit_log":                      "cluster-test/e2e/management TestAuditLogSurvivesFailures",
 		"cluster":                        simulation + "TestClusterReplicatesChanges",
