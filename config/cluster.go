@@ -20,6 +20,8 @@ type Cluster struct {
 	Expect int            // number of nodes that bootstrap the cluster; 0 means only join
 	Secret string         // absolute path of the file with the cluster secret
 
+	Witness bool // the node only votes
+
 	Addresses []VirtualIP
 	DNS       *ClusterDNS // nil if not configured
 }
@@ -56,6 +58,7 @@ func clusterDirectives() []directiveSpec {
 		{name: "expect", allowedContexts: InCluster, allowedArgs: args1, apply: setExpectedNodes},
 		{name: "address", allowedContexts: InCluster, allowedArgs: args1OrMore, repeatable: true, apply: setVirtualIP},
 		{name: "dns", allowedContexts: InCluster, allowedArgs: args1OrMore, apply: setClusterDNS},
+		{name: "witness", allowedContexts: InCluster, allowedArgs: args0, apply: setWitness},
 		{name: "secret", allowedContexts: InCluster, allowedArgs: args1, secret: keyFileFrom(0), apply: setSecretFile},
 	}
 }
@@ -104,6 +107,9 @@ func (s *blockScope) checkCluster() error {
 	s.lintClusterAllow()
 	if !s.seenDirectives["expect"] && len(c.Join) == 0 {
 		c.Expect = 1
+	}
+	if c.Witness {
+		return s.checkWitness()
 	}
 	return nil
 }

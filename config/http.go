@@ -107,7 +107,8 @@ func (b *builder) checkHTTP() {
 
 // lintHTTP warns about configuration that is valid but probably unintended.
 func (b *builder) lintHTTP() {
-	implicit := b.cfg.Shared != nil && !b.cfg.Shared.HasOwnBlocks && b.cfg.Own == nil
+	awaitsSharedBlocks := b.cfg.Shared != nil && !b.cfg.Shared.HasOwnBlocks && b.cfg.Own == nil
+	implicit := awaitsSharedBlocks || b.cfg.IsWitness()
 	if b.errorCount == 0 && len(b.cfg.HTTP.Servers) == 0 && !implicit { // no warning after an error: a failed include may have held the servers
 		b.warn(b.cfg.HTTP.Pos, `no "server" is defined in the "http" block`, "weir will not listen on any HTTP port")
 	}

@@ -128,6 +128,7 @@ func (b *builder) finish() (*Config, error) {
 // buildModel builds the Config from the parsed directive tree and then validates it.
 func (b *builder) buildModel(tree []*Directive) {
 	main := &blockScope{builder: b, blockType: InMain, seenDirectives: map[string]bool{}, mainConfig: &b.cfg.Main}
+	tree = b.dropSitesOfWitness(tree)
 	b.checkSecretArgs(tree)
 	main.applyBlock(tree)
 	if b.cfg.Shared != nil && b.cfg.Own == nil {
@@ -165,7 +166,7 @@ func (b *builder) buildModel(tree []*Directive) {
 		if v := b.opts.sharedConfigLoader; v != nil {
 			file = v.files.MainFile()
 		} else if b.cfg.Cluster != nil {
-			msg += ` (for a node that only votes and serves no traffic, add "http {}")`
+			msg += ` (for a node that only votes and serves no traffic, add "witness;" to the "cluster" block)`
 		}
 		b.addError(&Error{Msg: msg, File: file})
 	}

@@ -66,6 +66,8 @@ type Options struct {
 	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
 	// nodes are.
 	CanLead func(state.NodeID) bool
+	// IsWitness reports whether a node only votes. Such a node leads only until another can. It may be nil.
+	IsWitness func(state.NodeID) bool
 	// SendRPC sends body to the HandleRPC method of the node at addr. If the request certainly was not and will not be
 	// handled, the error is a *NotDeliveredError.
 	SendRPC func(ctx context.Context, addr string, body []byte) ([]byte, error)
@@ -236,6 +238,9 @@ func Open(o Options) (*Consensus, error) {
 	}
 	if o.IsCongested == nil {
 		o.IsCongested = func() bool { return false }
+	}
+	if o.IsWitness == nil {
+		o.IsWitness = func(state.NodeID) bool { return false }
 	}
 	if o.CanLead == nil {
 		o.CanLead = func(state.NodeID) bool { return true }

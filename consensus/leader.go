@@ -27,6 +27,10 @@ func (c *Consensus) maintenanceLoop(ctx context.Context, i *raftInstance) {
 		changed := c.engineOrLeaderChanged.wait()
 		hasSpace := c.checkDiskSpace(ctx, i)
 		isFit := c.checkFitToLead(i)
+		if c.opts.IsWitness(c.opts.ID) {
+			isFit = true // with a longer timeout, it would keep following a dead leader, and refuse its vote to the only other voter
+			c.passOnOnlyVote(i)
+		}
 		i.setElectionTimeout(hasSpace && isFit)
 		c.leaderLogger.logChanges(c)
 		if i.isLeader() {

@@ -82,12 +82,14 @@ func (i *raftInstance) voters() (list []state.NodeID) {
 	return list
 }
 
-// promotionCandidates returns the live non-voters.
+// promotionCandidates returns the live non-voters that may become the only voter.
 func (c *Consensus) promotionCandidates(i *raftInstance) (list []raftServer) {
 	present := c.opts.AliveNodeAppliedIndexes()
 	for _, s := range i.servers() {
 		n, known := i.fsm.state().Node(s.id)
-		if _, alive := present[s.id]; alive && known && !n.Removed && !s.voter && s.id != c.opts.ID {
+		_, alive := present[s.id]
+		isOtherMember := known && !n.Removed && s.id != c.opts.ID
+		if alive && isOtherMember && !s.voter && !c.opts.IsWitness(s.id) {
 			list = append(list, s)
 		}
 	}

@@ -44,6 +44,13 @@ func (c *Consensus) checkFitToLead(i *raftInstance) bool {
 	return false
 }
 
+// passOnOnlyVote makes another node the leader if this one is the only voter. A witness can become that when nodes are removed or recovered.
+func (c *Consensus) passOnOnlyVote(i *raftInstance) {
+	if i.isLeader() && len(i.otherVoters()) == 0 && len(c.promotionCandidates(i)) > 0 {
+		_ = c.stepDown(i) // the next check repeats it
+	}
+}
+
 func (i *raftInstance) otherVotersFitToLead() []raftServer {
 	return slices.DeleteFunc(i.otherVoters(), func(s raftServer) bool { return !i.opts.CanLead(s.id) })
 }

@@ -35,6 +35,8 @@ type NodeMeta struct {
 	Faults uint8
 	// SharesLoadSince is when the node's process began to share its load, in Unix milliseconds, or 0.
 	SharesLoadSince uint64
+	// Witness means that the node only votes.
+	Witness bool
 }
 
 const (
@@ -47,6 +49,7 @@ const (
 const (
 	metaFlagBGPSession = 1 << iota
 	metaFlagKeepsServing
+	metaFlagWitness
 )
 
 // encode returns at most maxMetaSize bytes, truncating strings if necessary.
@@ -69,6 +72,9 @@ func (m NodeMeta) encode() []byte {
 	}
 	if m.KeepsServing {
 		moreFlags |= metaFlagKeepsServing
+	}
+	if m.Witness {
+		moreFlags |= metaFlagWitness
 	}
 	optional := bytes.TrimRight(binary.AppendUvarint([]byte{moreFlags, m.Faults}, m.SharesLoadSince), "\x00")
 	if (m.Addresses == "" && len(optional) == 0) || len(b) == maxMetaSize {
@@ -109,6 +115,7 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 		moreFlags := r.byte()
 		m.HasBGPSession = moreFlags&metaFlagBGPSession != 0
 		m.KeepsServing = moreFlags&metaFlagKeepsServing != 0
+		m.Witness = moreFlags&metaFlagWitness != 0
 	}
 	if r.hasMore() {
 		m.Faults = r.byte()

@@ -84,7 +84,7 @@ func (c acmeCluster) OtherNodes() (peers []acme.Peer) {
 	if c.Config() == nil {
 		return nil
 	}
-	for _, n := range c.env.Nodes() {
+	for _, n := range c.env.ServingNodes() {
 		if !n.Self {
 			peers = append(peers, acme.Peer{ID: n.ID, Name: n.DisplayName(), Capabilities: n.Capabilities})
 		}

@@ -65,6 +65,9 @@ func (pending *pendingConfig) load(n *Node) (err error) {
 		}
 	}
 	local := pending.localConfig
+	if local.IsWitness() != n.unapplied.cluster.Witness { // it decides which blocks are served, and the cluster would not know
+		return errors.New(`adding or removing "witness" requires a restart`)
+	}
 	if pending.candidate != nil {
 		pending.cfg, err = pending.candidate(local)
 		return err

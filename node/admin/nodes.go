@@ -27,6 +27,8 @@ type Node struct {
 	Self     bool      `json:"self,omitempty"`    // this is the node that produced the list
 	// Replaced is set if the node is gone and a newer one has taken its place.
 	Replaced bool `json:"replaced,omitempty"`
+	// Witness is set if the node only votes.
+	Witness bool `json:"witness,omitempty"`
 	// Capabilities lists what the node can do. It is empty if the node is not alive.
 	Capabilities capability.Set `json:"capabilities"`
 	// NotReadyReason is set if the node has given up its traffic because others serve clients better, as in "is unable to reach an upstream".
@@ -57,16 +59,35 @@ func (n *Node) State() string {
 		return "draining"
 	case n.IsImpaired():
 		return "impaired"
-	case !n.Ready && !n.Self:
+	case n.IsStarting() && !n.Self:
 		return "starting"
 	}
 	return "up"
+}
+
+// IsStarting reports whether a live node that is neither draining nor impaired has yet to become ready.
+func (n *Node) IsStarting() bool {
+	if n.Witness {
+		return !n.Capabilities.Has(capability.Member)
+	}
+	return !n.Ready
+}
+
+// RequiredCapabilities returns what the node needs to act for the cluster.
+func (n *Node) RequiredCapabilities() capability.Set {
+	if n.Witness {
+		return capability.Member | capability.FollowsLog
+	}
+	return capability.Current
 }
 
 // IsImpaired reports whether the node is a member that takes no traffic because it cannot serve or follow the cluster's decisions.
 func (n *Node) IsImpaired() bool {
 	if n.NotReadyReason != "" {
 		return true
+	}
+	if n.Witness { // one that does not follow the log is out of sync, but has no traffic to lose
+		return false
 	}
 	return n.Alive && !n.Ready && n.Capabilities.Has(capability.Member) && !n.Capabilities.Has(capability.Current)
 }
@@ -112,6 +133,11 @@ func JoinNames(list []NodeName) string {
 // Nodes is AllNodes without the replaced nodes, which nothing queries or waits for.
 func (env *Env) Nodes() []Node {
 	return slices.DeleteFunc(env.AllNodes(), func(n Node) bool { return n.Replaced })
+}
+
+// ServingNodes is Nodes without the witnesses, which have no configuration and no clients.
+func (env *Env) ServingNodes() []Node {
+	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return n.Witness })
 }
 
 // AllNodes returns the nodes recorded in the replicated state, plus those that only gossip knows so far, sorted by name. It
@@ -180,6 +206,7 @@ func (env *Env) AllNodes() []Node {
 			m.Replaced = d.Replaced
 			m.Since = d.Time
 		}
+		m.Witness = env.Cluster.IsWitnessNode(m.ID)
 		list = append(list, *m)
 	}
 	slices.SortFunc(list, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
@@ -230,6 +257,14 @@ func (env *Env) FindNode(node string) (Node, error) {
 		return Node{}, Errorf(NodeNotFound, "node %q not found", node)
 	}
 	return list[i], nil
+}
+
+// SelectServingNodes is like SelectNodes, but returns ServingNodes if node is empty.
+func (env *Env) SelectServingNodes(node string) ([]Node, error) {
+	if node == "" {
+		return env.ServingNodes(), nil
+	}
+	return env.SelectNodes(node)
 }
 
 // SelectNodes returns the node with the given name or ID, or all nodes if node is empty.

@@ -17,10 +17,10 @@ import (
 const RPCNodeInfo = "facts"
 
 // OutOfSyncReason returns why n may serve clients without the cluster's latest changes, as a phrase that follows its name, or "".
-// A node that has shut down serves none, and catches up before it does again.
+// A node that has shut down serves none, and catches up before it does again. A witness never serves any.
 func (n *Node) OutOfSyncReason() string {
 	switch {
-	case n.Stopped:
+	case n.Stopped, n.Witness:
 		return ""
 	case !n.Alive:
 		return "is unreachable"
@@ -79,7 +79,7 @@ func (env *Env) NodesWithoutConfig(ctx context.Context, index uint64, timeout ti
 func (env *Env) awaitNodes(ctx context.Context, timeout time.Duration, await func(context.Context, Node) string) (list []MissingNode) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	nodes := slices.DeleteFunc(env.Nodes(), func(n Node) bool { return n.Stopped })
+	nodes := slices.DeleteFunc(env.ServingNodes(), func(n Node) bool { return n.Stopped })
 	for i, reason := range cluster.QueryAll(nodes, func(n Node) (string, error) { return await(ctx, n), nil }) {
 		if reason.Value != "" {
 			list = append(list, MissingNode{Node: nodes[i].DisplayName(), Reason: reason.Value})
@@ -136,6 +136,9 @@ func NotInEffectNote(list []MissingNode) string {
 // NotConfiguredError returns notFound, which says that the configuration lacks an object. A node that does not run the current
 // version cannot know that, and returns an error that says so.
 func (env *Env) NotConfiguredError(notFound error, kind, name string) error {
+	if env.Cluster.IsWitness() {
+		return Errorf(CommandFailed, "cannot look up %s %q, because node %s is a witness; use another node", kind, name, env.SelfName())
+	}
 	if !env.Cluster.LacksCurrentVersion() {
 		return notFound
 	}

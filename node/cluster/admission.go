@@ -44,6 +44,9 @@ func (c *Cluster) MemberNames() []string {
 func (c *Cluster) SetSharedConfigBlock(block *config.SharedConfig) { c.sharedConfigBlock.Store(block) }
 
 func (c *Cluster) handleSharedConfigBlock(context.Context, transport.RemoteNode, []byte) ([]byte, error) {
+	if c.IsWitness() {
+		return nil, errors.New("a witness does not know the shared_config block of the other nodes")
+	}
 	return json.Marshal(c.SharedConfigBlock())
 }
 

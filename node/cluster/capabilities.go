@@ -13,11 +13,16 @@ type VersionState int
 const (
 	VersionCommitted VersionState = iota // the node runs the current version, or uses no shared configuration
 	VersionChanging                      // the node is starting, is activating a version, or runs one that may be rolled back
-	VersionMissing                       // the node cannot load the version that is assigned to it
+	VersionMissing                       // the node cannot load the version that is assigned to it, or is a witness
 )
 
-// SetVersionSource sets the function that reports this node's VersionState. It must be called before Open.
-func (c *Cluster) SetVersionSource(versionState func() VersionState) { c.versionState = versionState }
+// SetVersionSource sets the function that reports this node's VersionState, unless it is a witness. It must be called before Open.
+func (c *Cluster) SetVersionSource(versionState func() VersionState) {
+	c.versionState = versionState
+	if c.IsWitness() {
+		c.versionState = func() VersionState { return VersionMissing }
+	}
+}
 
 // RunsCommittedConfig reports whether this node's configuration is the one that the cluster has agreed on. Only then does the
 // absence of an upstream, a zone or a host name mean that it was deleted.
@@ -127,8 +132,12 @@ func (c *Cluster) NodesWith(need capability.Set) (ids []string) {
 }
 
 // canLead reports whether a node is fit to be the leader. It need not follow the log: without a leader no node does, and Raft
-// itself checks that a candidate has every committed entry.
+// itself checks that a candidate has every committed entry. A witness also yields to a node without the current version, which may need a
+// rollout.
 func (c *Cluster) canLead(id state.NodeID) bool {
+	if c.IsWitness() {
+		return !c.IsWitnessNode(string(id)) && c.Capabilities(string(id)).Has(capability.CanStore)
+	}
 	return c.Capabilities(string(id)).Has(capability.CanStore | capability.RunsCurrentVersion)
 }
 

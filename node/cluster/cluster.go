@@ -146,10 +146,10 @@ func New(o Options) *Cluster {
 		vipHandover:      o.InheritedVIPs,
 		rpcHandlers:      map[string]transport.Handler{},
 		membersOnlyRPCs:  map[string]bool{},
-		versionState:     func() VersionState { return VersionCommitted },
 		metaChanged:      make(chan struct{}, 1),
 		factsChanged:     make(chan struct{}, 1),
 	}
+	c.SetVersionSource(func() VersionState { return VersionCommitted })
 	c.readiness = readiness.NewOwner(c.onDecision, c.logf)
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
 	c.store.RunsCurrentVersion = func() bool { return c.versionState() != VersionMissing }
@@ -415,6 +415,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.Departure = c.Departure
 		options.Locality = c.localityOf
 		options.CanLead = c.canLead
+		options.IsWitness = func(id state.NodeID) bool { return c.IsWitnessNode(string(id)) }
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }
 	}

@@ -22,7 +22,7 @@ func (c *Cluster) openGossip() error {
 	res := c.startupResources
 	meta := gossip.NodeMeta{
 		Name: res.ClusterConfig.Node, Link: config.NodeTCPAddr(res.ClusterConfig.Listen).String(), Boot: res.Identity.BootCount,
-		Level: state.MaxFeatureLevel, Impairments: uint8(c.localImpairments()),
+		Level: state.MaxFeatureLevel, Impairments: uint8(c.localImpairments()), Witness: c.IsWitness(),
 	}
 	var err error
 	meta.Addresses, err = c.prepareVIPs()

@@ -89,6 +89,7 @@ func (c *Cluster) refreshReadiness(change func(*readiness.Facts)) {
 func (c *Cluster) clusterFacts() readiness.ClusterFacts {
 	isRejected := c.Raft().RejectionError() != nil || (c.RejectionReason() != "" && !c.HasOpenedPorts())
 	facts := readiness.ClusterFacts{
+		IsWitness:       c.IsWitness(),
 		Rejected:        isRejected && !c.IsReplica(),
 		AwaitsAdmission: c.AwaitsAdmission(),
 		LacksRoutes:     c.IsReplica() && !c.replica.HasRoutes(),

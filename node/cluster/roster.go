@@ -35,6 +35,7 @@ type rosterEntry struct {
 	// Established means that the member cannot replace another: it is a founder, or has replaced one that was removed since.
 	Established bool      `json:"established,omitempty"`
 	Departure   departure `json:"departure,omitzero"` // zero while the member is alive
+	Witness     bool      `json:"witness,omitempty"`  // when it last ran
 }
 
 // departure describes the end of one start of a member.
@@ -75,6 +76,9 @@ func (r roster) observe(members map[state.NodeID]state.Node, find func(id string
 		m, _ := find(string(id))
 		e := r[id]
 		e.Departure = e.Departure.updated(n, m, now)
+		if m.Alive {
+			e.Witness = m.Witness
+		}
 		next[id] = e
 	}
 	for id, e := range r {
@@ -95,6 +99,9 @@ func (r roster) merge(other roster) {
 			e.Established = e.Established || other[id].Established
 		}
 		own := &e.Departure
+		if own.At != 0 && other[id].Departure.Boot >= own.Boot { // this node may never have seen that start
+			e.Witness = e.Witness || other[id].Witness
+		}
 		switch theirs := other[id].Departure; {
 		case own.At == 0 || theirs.At == 0:
 		case theirs.Boot > own.Boot:
@@ -220,7 +227,7 @@ func (r roster) initialSize(byAge []state.NodeID, predecessors map[state.NodeID]
 // canReplace reports whether e joined at the right time to replace old. isSurplus means that the cluster was complete without e.
 func (e rosterEntry) canReplace(old rosterEntry, isSurplus bool) bool {
 	switch lead := old.Departure.At - e.JoinedAt; {
-	case e.Established:
+	case e.Established, e.Witness != old.Witness:
 		return false
 	case lead < 0:
 		return true

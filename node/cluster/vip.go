@@ -150,6 +150,9 @@ func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
 			continue
 		}
 		isAlone = isAlone && !m.Alive
+		if m.Witness { // it counts only for the majority
+			continue
+		}
 		m.Restarting = m.Restarting || (!m.Alive && c.Departure(state.NodeID(m.ID)).Stopped)
 		v.Nodes = append(v.Nodes, vipNode(m.ID, &m.NodeMeta, m.Alive))
 	}

@@ -27,6 +27,8 @@ type Status struct {
 	Draining bool `json:"draining,omitempty"`
 	// NotReadyReason says why the node takes no traffic, as in "is draining". It is empty if the node is ready.
 	NotReadyReason string `json:"not_ready_reason,omitempty"`
+	// Witness is set if the node only votes.
+	Witness bool `json:"witness,omitempty"`
 	// Upstreams counts the upstreams and their servers. It is nil if the node runs an older version.
 	Upstreams *servers.Counts `json:"upstreams,omitempty"`
 	// Checks summarizes the active health checks. It is nil if no upstream server has any.

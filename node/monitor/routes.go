@@ -196,7 +196,7 @@ func (svc *Service) handleTop(r *admin.Request, _ admin.None) (TopRankings, erro
 	if err != nil {
 		return TopRankings{}, err
 	}
-	rows, coverage := svc.topQuery.All(r.Context(), svc.env.Nodes(), admin.None{})
+	rows, coverage := svc.topQuery.All(r.Context(), svc.env.ServingNodes(), admin.None{})
 	return TopRankings{Coverage: coverage, WindowMS: stats.TopKWindow.Milliseconds(), Rankings: NewRankings(slices.Concat(rows...), limit)}, nil
 }
 

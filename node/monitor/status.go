@@ -53,6 +53,7 @@ func (svc *Service) LocalStatus() Status {
 		return out
 	}
 	out.Node = conf.Node
+	out.Witness = conf.Witness
 	out.Cluster = &ClusterStatus{
 		Name: conf.Name, ID: raftStatus.Cluster.ID, Epoch: raftStatus.Cluster.Epoch, Role: string(raftStatus.Role), WaitingFor: raftStatus.WaitingFor,
 		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),

@@ -191,7 +191,7 @@ func hideHostsAndPaths(t *lb.Traced) {
 
 // traces returns the matching traces of all nodes.
 func (svc *Service) traces(ctx context.Context, q TraceQuery) (TraceList, error) {
-	nodes, err := svc.env.SelectNodes(q.Node)
+	nodes, err := svc.env.SelectServingNodes(q.Node)
 	if err != nil {
 		return TraceList{}, err
 	}

@@ -110,7 +110,7 @@ func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsLis
 	if q.Kind != "" && !slices.Contains(stats.Kinds[:], q.Kind) {
 		return RouteStatsList{}, admin.Errorf(admin.BadParameter, "invalid kind %q: want total, server, location or upstream", q.Kind)
 	}
-	nodes, err := svc.env.SelectNodes(q.Node)
+	nodes, err := svc.env.SelectServingNodes(q.Node)
 	if err != nil {
 		return RouteStatsList{}, err
 	}
@@ -191,7 +191,7 @@ func (svc *Service) localActivity(r sampleRequest) NodeActivity {
 // activity returns the counters of every node that responds.
 func (svc *Service) activity(ctx context.Context) ClusterActivity {
 	request := sampleRequest{Histograms: true}
-	nodes, coverage := admin.Collect(ctx, svc.env.Nodes(), cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (NodeActivity, error) {
+	nodes, coverage := admin.Collect(ctx, svc.env.ServingNodes(), cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (NodeActivity, error) {
 		a, err := svc.activityQuery.Node(ctx, n, request)
 		if err == nil {
 			a.Series, err = request.appendRemainingPages(a.Series, svc.newSampleQueryFunc(ctx, n))

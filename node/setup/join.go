@@ -135,7 +135,7 @@ func (j *Join) surveyWithSecret(ctx context.Context) (*survey, error) {
 
 // useMemberBlock plans to install the seed's shared_config block, unless this node has one.
 func (j *Join) useMemberBlock(seed *survey) error {
-	if j.before.Shared != nil {
+	if j.before.Shared != nil || j.Config.IsWitness() {
 		return nil
 	}
 	j.MemberBlockUnknown = seed.sharedBlockUnknown && j.addsSharedBlock

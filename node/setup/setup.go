@@ -32,6 +32,7 @@ const secretFile = "cluster.secret"
 // NodeOptions holds the directives that are specific to a node. An empty field selects the default.
 type NodeOptions struct {
 	Name, Listen, DataDir, APIListen string
+	Witness                          bool
 
 	Host host.Host // the node's machine
 }
@@ -98,7 +99,8 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	if err != nil {
 		return nil, err
 	}
-	p := &PendingFileChanges{host: node.Host, loadOptions: o, before: before, addsSharedBlock: t.SharedConfig && before.Shared == nil}
+	p := &PendingFileChanges{host: node.Host, loadOptions: o, before: before}
+	p.addsSharedBlock = t.SharedConfig && before.Shared == nil && !node.Witness
 	if !t.IsSingleUse() {
 		p.secret, err = transport.SecretFromBytes(t.Secret)
 		if err != nil {
@@ -122,6 +124,10 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 			{"data", node.DataDir},
 			{"secret", secretFile},
 		})
+		if node.Witness {
+			p.clusterDirectives = slices.DeleteFunc(p.clusterDirectives, func(line []string) bool { return line[0] == "address" })
+			p.clusterDirectives = append(p.clusterDirectives, []string{"witness"})
+		}
 	} else if err := p.reuseClusterBlock(t, node); err != nil {
 		return nil, err
 	}
@@ -138,7 +144,8 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	if err != nil {
 		return nil, err
 	}
-	if node.APIListen == "" && before.Cluster == nil && len(before.APIListens) == 0 {
+	hasOwnAPIListen := node.APIListen != "" || len(before.APIListens) > 0
+	if !hasOwnAPIListen && before.Cluster == nil && !node.Witness {
 		p.apiListens = t.apiAddrs(p.Listen.Addr())
 	}
 	return p, p.render()
@@ -174,6 +181,10 @@ func (p *PendingFileChanges) checkNodeOptions(node NodeOptions) (netip.AddrPort,
 	listen, err := cluster.ListenAddrOn(p.host, c)
 	if err != nil {
 		return listen, err
+	}
+	if node.Witness != c.Witness {
+		return listen, fmt.Errorf(`--witness must be given exactly if the "cluster" block in %s has "witness"; to change the node's role, `+
+			`remove the node from the cluster and delete that block`, c.Pos)
 	}
 	sameAddr := slices.Contains([]string{"", listen.String(), listen.Addr().String(), "[" + listen.Addr().String() + "]"}, node.Listen)
 	if !sameAddr || cmp.Or(node.Name, c.Node) != c.Node || cmp.Or(node.DataDir, p.before.Data) != p.before.Data {
@@ -261,7 +272,7 @@ func formatBlock(name string, directives [][]string) string {
 	}
 	text := name + " {\n"
 	for _, line := range directives {
-		if line[1] != "" {
+		if len(line) == 1 || line[1] != "" {
 			text += formatDirective(line)
 		}
 	}

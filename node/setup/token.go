@@ -56,6 +56,9 @@ const (
 // NewTokenAdvice ends the message about a single-use token that is no longer valid.
 const NewTokenAdvice = `"weir cluster token --expires 1h" on a member prints a new one`
 
+// ErrTokenFromWitness means that a witness was asked for a token, which would lack the addresses and settings of the other nodes.
+var ErrTokenFromWitness = errors.New("a witness issues no join tokens; run the command on another node")
+
 // ExpiredTokenText returns the message about a single-use token that has expired.
 func ExpiredTokenText(expires time.Time) string {
 	return "the join token expired at " + expires.UTC().Format(time.RFC3339) + "; " + NewTokenAdvice

@@ -134,7 +134,7 @@ func (f *Syncer) NodesWithoutServiceAsWritten(ctx context.Context) (names []stri
 	if !f.isClustered() {
 		return nil
 	}
-	ids := f.cluster.OtherAliveNodes()
+	ids := f.cluster.OtherServingNodes()
 	for i, response := range f.askForUse(ctx, ids, nil) {
 		if transport.IsUnknownMethod(response.Err) {
 			names = append(names, f.cluster.NodeName(ids[i]))
@@ -157,7 +157,7 @@ func (s *useSurvey) noteAbsences() {
 	alive := s.aliveNodeIDs()
 	absentSince := map[string]time.Time{}
 	s.cluster.State().EachNode(func(id state.NodeID, n state.Node) {
-		if !n.Removed && !slices.Contains(alive, string(id)) {
+		if !n.Removed && !slices.Contains(alive, string(id)) && !s.cluster.IsWitnessNode(string(id)) {
 			absentSince[string(id)] = timeOrNow(s.absentSince, string(id))
 		}
 	})

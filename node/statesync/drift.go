@@ -46,7 +46,7 @@ func (p publishedHash) isComparable() bool {
 // updateFingerprint publishes the hashes of a newly activated configuration and compares them with the other nodes', to
 // detect configuration drift.
 func (f *Syncer) updateFingerprint(cfg *config.Config) {
-	if !f.isClustered() {
+	if !f.isClustered() || f.cluster.IsWitness() {
 		return
 	}
 	own := fingerprintOf(cfg, f.cluster.Config()) // use the cluster block from startup; a reload does not change it
@@ -231,13 +231,14 @@ func (f *Syncer) fetchConfigDiff(id string, own *configFingerprint) (differs str
 	return own.describeDifferences(&other), nil
 }
 
-// ConfigDiffs returns the configuration differences of other nodes, by node ID. It forgets nodes that were removed.
+// ConfigDiffs returns the configuration differences of other nodes, by node ID. It forgets nodes that were removed, or have become
+// witnesses.
 func (f *Syncer) ConfigDiffs() map[string]string {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	maps.DeleteFunc(f.configDrift.diffsByNode, func(id, diff string) bool {
 		n, _ := f.cluster.State().Node(state.NodeID(id))
-		return diff == "" || n.Removed
+		return diff == "" || n.Removed || f.cluster.IsWitnessNode(id)
 	})
 	return maps.Clone(f.configDrift.diffsByNode)
 }

@@ -146,7 +146,8 @@ func (f *Syncer) OnMembers(members []gossip.Member) {
 	f.Balancer.SetHealthCheckNodes(nodes)
 	f.sharesHealthChecks.Store(len(nodes.AliveIDs) > 1 && slices.Contains(nodes.AliveIDs, nodes.SelfID))
 	f.openReportGateIfDue()
-	if hasNewNode := f.liveNodes.set(members); hasNewNode {
+	withSessions := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return m.Witness })
+	if hasNewNode := f.liveNodes.set(withSessions); hasNewNode {
 		f.newSessions.resume()
 	}
 	f.discoveryCoordinator.wake()

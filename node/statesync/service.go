@@ -109,6 +109,7 @@ func readinessOf(s readiness.State) lb.Readiness {
 		readiness.CannotAccept:   lb.CannotAccept,
 		readiness.MissesUpstream: lb.MissesUpstream,
 		readiness.Flapping:       lb.Flapping,
+		readiness.Witness:        lb.Starting, // it has no "ready" location
 	}[s]
 }
 

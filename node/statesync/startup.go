@@ -197,7 +197,10 @@ func (f *Syncer) awaitRaftCatchUp(summary syncRoundSummary, timeout time.Duratio
 
 // missedStartupSync reports whether the sync failed although other nodes may have state to share.
 func (f *Syncer) missedStartupSync(summary syncRoundSummary) bool {
-	return !summary.anyNodeSynced && !summary.anyNodeRunsOlderWeir && (summary.timedOut || f.cluster.NumKnownNodes() > 1) && f.cluster.Context().Err() == nil
+	if summary.anyNodeSynced || summary.anyNodeRunsOlderWeir || f.cluster.IsWitness() {
+		return false
+	}
+	return (summary.timedOut || f.cluster.NumKnownNodes() > 1) && f.cluster.Context().Err() == nil
 }
 
 // warnNotSynced logs that the node accepts clients without the other nodes' sessions and keys.
@@ -214,7 +217,7 @@ func (f *Syncer) warnNotSynced(summary syncRoundSummary) {
 // before the balancer can accept them.
 func (f *Syncer) retryStartupSync() {
 	for tick.Sleep(f.cluster.Context(), retryIntervalWhenRejected) {
-		hasSources := f.cluster.NumAliveNodes() > 1 && f.cluster.NumKnownNodes() > 0 && !f.cluster.IsConverging()
+		hasSources := len(f.otherNodeIDs()) > 0 && f.cluster.NumKnownNodes() > 0 && !f.cluster.IsConverging()
 		if !hasSources || f.cluster.Raft().RejectionError() != nil {
 			continue
 		}
@@ -486,7 +489,11 @@ func (f *Syncer) handleStartupSync(ctx context.Context, from transport.RemoteNod
 	switch s := f.cluster.State(); {
 	case !f.clientPortsOpen.Load() || s.Cluster().ID == "" || f.cluster.Raft().RejectionError() != nil:
 		// This node has not completed its own startup sync, so it has nothing to send.
-	case !s.IsMemberWithKey(state.NodeID(from.ID), from.PublicKey) || !f.isNodeIncarnationAlive(from.ID, q.Boot) || f.pushAllSessions(ctx, from.ID) != nil:
+	case !s.IsMemberWithKey(state.NodeID(from.ID), from.PublicKey) || !f.isNodeIncarnationAlive(from.ID, q.Boot):
+		resp.Later = true
+	case f.cluster.IsWitness() || f.cluster.IsWitnessNode(from.ID):
+		// A witness neither has nor needs sessions, and the keys also come with the log.
+	case f.pushAllSessions(ctx, from.ID) != nil:
 		resp.Later = true
 	case f.cluster.Raft().HasSupersededState():
 		resp.Index = s.Index() // the sessions were sent, but the keys are obsolete

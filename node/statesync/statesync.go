@@ -137,9 +137,9 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 		balancer:                 f.Balancer,
 		liveNodes:                newLiveNodes(),
 		callNode:                 c.Call,
-		otherNodeIDs:             c.OtherAliveNodes,
+		otherNodeIDs:             c.OtherServingNodes,
 		localities:               c.Localities,
-		nodeIDsNotInGossip:       c.AliveNodesNotInGossip,
+		nodeIDsNotInGossip:       c.ServingNodesNotInGossip,
 		committedState:           c.State,
 		localOCSPResponse:        f.Balancer.OCSPResponse,
 		deriveBootstrapStickyKey: c.DeriveBootstrapStickyKey,
@@ -199,11 +199,11 @@ func (f *Syncer) leaderID() string {
 	return string(leader)
 }
 
-// aliveNodeIDs includes this node and the leader. A starting node can reach the leader before gossip lists any other node, and must
-// not take itself for the only one that looks up names.
+// aliveNodeIDs includes this node and the leader, but no other witness. A starting node can reach the leader before gossip lists any
+// other node, and must not take itself for the only one that looks up names.
 func (f *Syncer) aliveNodeIDs() []string {
-	ids := append(f.cluster.OtherAliveNodes(), f.selfID)
-	if leader := f.leaderID(); leader != "" && !slices.Contains(ids, leader) {
+	ids := append(f.cluster.OtherServingNodes(), f.selfID)
+	if leader := f.leaderID(); leader != "" && !slices.Contains(ids, leader) && !f.cluster.IsWitnessNode(leader) {
 		ids = append(ids, leader)
 	}
 	return ids

@@ -40,7 +40,7 @@ export function cluster() {
 function nodePanel(members) {
   const series = currentRates({ by: 'node' }) ?? [];
   return panel('nodes', 'Nodes', null, table([
-    { header: 'Node', kind: 'name', cell: (n) => [h('b', null, n.name), n.self && tag('this node'), h('small', null, n.address)] },
+    { header: 'Node', kind: 'name', cell: (n) => [h('b', null, n.name), n.self && tag('this node'), n.witness && tag('witness'), h('small', null, n.address)] },
     { header: 'State', kind: 'state', cell: (n) => status(...nodeStates[n.state], !isAlive(n) && [n.state === 'left' && 'shut down, ', elapsed(n.since)]) },
     { header: 'Role', cell: (n) => (n.standalone ? 'standalone' : n.role) },
     { header: 'Version', cell: (n) => [n.info?.version || '–', n.info?.build && h('small', null, n.info.build)] },
@@ -53,6 +53,7 @@ function nodePanel(members) {
 
 /** @param {ClusterNode} n */
 function configuration(n) {
+  if (n.witness) return '–';
   if (n.config_diff) return status('warn', 'Differs from this node', n.config_diff);
   const loaded = n.info?.config_loaded;
   return loaded ? `loaded ${duration(Date.now() - Date.parse(loaded))} ago` : '–';

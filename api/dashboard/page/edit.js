@@ -167,7 +167,7 @@ function stateChoices(protocol, current) {
 
 /** appliedOn describes how many nodes have applied a change. @param {Change} change */
 export function appliedOn(change) {
-  const all = nodes();
+  const all = nodes().filter((n) => !n.witness);
   const applied = all.filter((n) => Math.max(n.applied_index, n.info?.applied_index ?? 0) >= change.index);
   if (applied.length < all.length) return `applied on ${applied.length} of ${all.length} nodes`;
   return `applied on ${all.length === 1 ? 'this node' : `all ${all.length} nodes`}`;

@@ -97,7 +97,7 @@ const olderNodeBanner = () => banner('older-node', h('b', null, 'A node at this 
 function disconnected() {
   const { error, loadedAt } = health();
   const self = selfNode();
-  const others = nodes().filter((n) => !n.self).map((n) => n.name);
+  const others = nodes().filter((n) => !n.self && !n.witness).map((n) => n.name);
   const subject = self && !self.standalone ? `Node ${self.name}, which serves this page,` : 'weir';
   return banner('disconnected', h('b', null, error?.status === 0 ? `${subject} is unreachable. ` : `Cannot load the health summary: ${error?.message}. `),
     loadedAt > 0 && h('span', { 'aria-live': 'off' }, `The data below is from ${timestamp(loadedAt)}, ${duration(Date.now() - loadedAt)} ago. `),

@@ -49,7 +49,7 @@ export interface Member {
   name?: string; address?: string; state: 'up' | 'starting' | 'impaired' | 'draining' | 'unreachable' | 'left'; since?: string;
   role: 'leader' | 'voter' | 'non-voter' | 'none'; self?: boolean; applied_index: number; config_diff?: string;
   info?: { version: string; build?: string; applied_index: number; uptime_ms: number; config_loaded?: string };
-  replaced?: boolean; capabilities?: string[];
+  replaced?: boolean; witness?: boolean; capabilities?: string[];
 }
 
 // ClusterNode is a Member with the name by which the other responses refer to it.

@@ -16,7 +16,7 @@ import { bytes, count, percent, rate, sum } from './format.js';
 
 /** zoneRows returns the zones at a path. @param {string} path @param {string} [suffix] for their names @returns {Row[]} */
 function zoneRows(path, suffix = '') {
-  const members = nodes().filter(isAlive).filter((n) => !path.startsWith('stream/') || nodeAPI(n, '').data?.includes('stream'));
+  const members = nodes().filter((n) => isAlive(n) && !n.witness).filter((n) => !path.startsWith('stream/') || nodeAPI(n, '').data?.includes('stream'));
   const resources = members.map((n) => nodeAPI(n, path));
   const measured = resources.map((r) => r.recent).filter((responses) => responses.length === 2);
   const names = new Set(resources.flatMap((r) => Object.keys(r.data ?? {})));

@@ -228,8 +228,10 @@ func memberState(m *members.Member) string {
 		return "draining"
 	case m.IsImpaired():
 		return "impaired"
-	case !m.Ready:
+	case m.IsStarting():
 		return "starting"
+	case m.Witness:
+		return "witness"
 	}
 	return "alive"
 }

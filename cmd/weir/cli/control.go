@@ -249,6 +249,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--data":         &o.setup.node.DataDir,
 		"--api-listen":   &o.setup.node.APIListen,
 		"--virtual-ip":   &o.setup.virtualIPs,
+		"--witness":      &o.setup.node.Witness,
 
 		"--accept-shared-config": &o.setup.acceptSharedConfig,
 		"--continue-on-timeout":  &o.roll.continueOnTimeout,

@@ -302,6 +302,7 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 		{"--data DIR", "Data directory (default: " + config.DefaultStateDir + ")"},
 		{"--api-listen [IP:]PORT", "Serve the API over TLS for --server, usually on port 7948"},
 		{"--virtual-ip CIDR", "Virtual IP that fails over between the nodes; may be repeated"},
+		{"--witness", "Join as a node that only votes, and serves no clients"},
 		{"--accept-shared-config", "Install a member's shared_config block without asking"},
 		{"--ttl TIME", "Delete the entry after TIME (default: the zone's timeout)"},
 		{"--role ROLE", "Role of the token: viewer, operator or admin"},

@@ -66,6 +66,9 @@ func joinCluster(ctx context.Context, e *commandInvocation) error {
 		} else {
 			fmt.Fprintf(w, "node %s at %s is configured; start weir, and it joins cluster %s\n", result.Node, result.Address, result.Cluster)
 		}
+		if result.Witness {
+			fmt.Fprintln(w, "it is a witness: it votes and serves no clients, but it stores the cluster's secrets like any other node")
+		}
 	})
 }
 

@@ -99,6 +99,9 @@ func printSecretJoinToken(ctx context.Context, e *commandInvocation) error {
 	if cfg.Cluster == nil {
 		return errors.New(`this node is not in a cluster; "weir cluster init" creates one`)
 	}
+	if cfg.IsWitness() {
+		return setup.ErrTokenFromWitness
+	}
 	seeds, err := e.joinSeeds(ctx, cfg)
 	if err != nil {
 		return err
@@ -128,7 +131,7 @@ func (e *commandInvocation) joinSeeds(ctx context.Context, cfg *config.Config) (
 		return []string{own.String()}, err
 	}
 	for i := range nodes {
-		if nodes[i].Alive {
+		if nodes[i].Alive && !nodes[i].Witness {
 			seeds = append(seeds, nodes[i].Addr)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/monitor"
@@ -168,7 +167,7 @@ func impairmentOf(m *members.Member) string {
 	case m.Capabilities == 0: // the local node runs an older version, which does not report them
 		return ""
 	}
-	return m.Capabilities.Lacks(capability.Current)
+	return m.Capabilities.Lacks(m.RequiredCapabilities())
 }
 
 // includes reports whether the node with the given ID takes part in the upgrade.
@@ -232,7 +231,7 @@ func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (stri
 			return fmt.Sprintf("node %s: %s", m, now[i].Problem), nil
 		case impairmentOf(&now[i]) != "":
 			return fmt.Sprintf("node %s %s", m, impairmentOf(&now[i])), nil
-		case memberState(&now[i]) != "alive":
+		case memberState(&now[i]) != "alive" && memberState(&now[i]) != "witness":
 			return fmt.Sprintf("node %s is %s", m, memberState(&now[i])), nil
 		case now[i].Applied < index:
 			return fmt.Sprintf("node %s is behind: applied index %d of %d", m, now[i].Applied, index), nil

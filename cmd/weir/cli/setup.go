@@ -35,7 +35,7 @@ func nodeSetupOptions() []string {
 }
 
 func initOptions() []string { return append(nodeSetupOptions(), "--virtual-ip") }
-func joinOptions() []string { return append(nodeSetupOptions(), "--accept-shared-config") }
+func joinOptions() []string { return append(nodeSetupOptions(), "--accept-shared-config", "--witness") }
 
 // setupResult is the output of `weir cluster init` and `weir cluster join` with --json.
 type setupResult struct {
@@ -43,6 +43,7 @@ type setupResult struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	Running bool   `json:"running"` // false if weir must still be started
+	Witness bool   `json:"witness,omitempty"`
 	Token   string `json:"token,omitempty"`
 	Changed *bool  `json:"changed,omitempty"`
 	Warning string `json:"warning,omitempty"`
@@ -168,7 +169,7 @@ func isNotRunning(err error) bool {
 
 func newSetupResult(plan *setup.PendingFileChanges, running *monitor.Status) setupResult {
 	c := plan.Config.Cluster
-	return setupResult{Cluster: c.Name, Node: c.Node, Address: plan.Listen.String(), Running: running != nil}
+	return setupResult{Cluster: c.Name, Node: c.Node, Address: plan.Listen.String(), Running: running != nil, Witness: c.Witness}
 }
 
 // restartAsClusterNode replaces the running process, because a reload does not apply a cluster block, and waits until the node

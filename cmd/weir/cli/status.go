@@ -201,7 +201,11 @@ func (r *statusReport) summary() string {
 		parts = append(parts, fmt.Sprintf("nodes: %d, %s", len(r.members), leader))
 	}
 	counts := cmp.Or(r.Status.Upstreams, new(servers.CountsOf(r.upstreams)))
-	parts = append(parts, fmt.Sprintf("upstreams: %d, servers up: %d of %d", counts.Total, counts.ServersUp, counts.Servers))
+	if r.Witness {
+		parts = append(parts, "this node is a witness")
+	} else {
+		parts = append(parts, fmt.Sprintf("upstreams: %d, servers up: %d of %d", counts.Total, counts.ServersUp, counts.Servers))
+	}
 	if len(r.Certificates) > 0 {
 		next := slices.MinFunc(r.Certificates, func(a, b certs.Info) int { return a.NotAfter.Compare(b.NotAfter) })
 		parts = append(parts, fmt.Sprintf("certificates: %d, next expiry %s", len(r.Certificates), next.NotAfter.Local().Format(time.DateOnly)))

@@ -34,7 +34,7 @@ func switchState(option string) (isOn, isClear bool) {
 	}
 	offUnlessTrue := []string{
 		"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json",
-		"--no-watch", "--resume", "--all-upstreams",
+		"--no-watch", "--resume", "--all-upstreams", "--witness",
 	}
 	return !slices.Contains(offUnlessTrue, name), false
 }

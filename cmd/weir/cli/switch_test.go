@@ -11,7 +11,7 @@ func TestEverySwitchTakesAValue(t *testing.T) {
 	t.Parallel()
 	offUnlessTrue := []string{
 		"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json",
-		"--no-watch", "--resume", "--all-upstreams",
+		"--no-watch", "--resume", "--all-upstreams", "--witness",
 	}
 	for name, target := range new(commandOptions).targets() {
 		if _, isSwitch := target.(*bool); !isSwitch {

@@ -201,6 +201,7 @@ func testedElsewhere() map[string]string {
 		"listen in cluster":              simulation + "TestClusterReplicatesChanges",
 		"join":                           simulation + "TestClusterReplicatesChanges",
 		"expect":                         simulation + "TestClusterReplicatesChanges",
+		"witness":                        simulation + "TestPairWithWitnessSurvivesEitherFailure",
 		"allow in cluster":               simulation + "TestClusterAllowList",
 		"failover":                       simulation + "TestFailoverRequired",
 		"address":                        "cluster-test/scenarios TestFailoverOfVirtualIP",

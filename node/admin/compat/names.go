@@ -42,6 +42,7 @@ var oldNames = map[reflect.Type]map[string]string{
 
 		"not_ready_reason": jsonrename.Omit,
 		"replaced":         jsonrename.Omit,
+		"witness":          jsonrename.Omit,
 	},
 	reflect.TypeFor[canary.Sample]():                   {"rejected": jsonrename.Omit},
 	reflect.TypeFor[backup.Summary]():                  {"uncommitted_config": jsonrename.Omit},
@@ -88,6 +89,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"key_rings":     "rings",
 		"dns_problems":  "dns",
 		"upstreams":     jsonrename.Omit,
+		"witness":       jsonrename.Omit,
 		"build":         jsonrename.Omit,
 		"bgp":           jsonrename.Omit,
 

@@ -83,7 +83,7 @@ func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions,
 		return admin.Result{}, certificateNotFound(fmt.Sprintf("no stored certificate is named %q", id), list)
 	}
 	users := []string{}
-	reports, coverage := svc.usesQuery.All(ctx, svc.env.Nodes(), list[i].File)
+	reports, coverage := svc.usesQuery.All(ctx, svc.env.ServingNodes(), list[i].File)
 	for j, used := range reports {
 		if used {
 			users = append(users, coverage.Nodes[j])

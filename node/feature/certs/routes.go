@@ -123,7 +123,7 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 		return list, nil
 	}
 	all := []Info{}
-	lists, coverage := svc.listQuery.All(r.Context(), svc.env.Nodes(), nil)
+	lists, coverage := svc.listQuery.All(r.Context(), svc.env.ServingNodes(), nil)
 	for i, list := range lists {
 		for _, c := range list {
 			c.Node = coverage.Nodes[i]

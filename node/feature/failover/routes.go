@@ -32,7 +32,7 @@ func (svc *Service) Routes() []admin.Route {
 }
 
 func (svc *Service) handleBGPSessions(r *admin.Request, _ admin.None) (BGPSessionList, error) {
-	byNode, coverage := svc.bgpQuery.All(r.Context(), svc.env.Nodes(), admin.None{})
+	byNode, coverage := svc.bgpQuery.All(r.Context(), svc.env.ServingNodes(), admin.None{})
 	list := BGPSessionList{Coverage: coverage, Sessions: []NodeBGPSession{}}
 	for i, sessions := range byNode {
 		for _, s := range sessions {

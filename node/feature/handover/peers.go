@@ -150,7 +150,7 @@ func (svc *Service) view() view {
 
 // absentNodes returns the members that are not alive in v.
 func (svc *Service) absentNodes(v *view) (list []peer) {
-	for _, n := range svc.env.Nodes() {
+	for _, n := range svc.env.ServingNodes() {
 		if _, isAlive := findPeer(v.peers, n.ID); isAlive || n.Self {
 			continue
 		}

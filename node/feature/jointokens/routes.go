@@ -120,6 +120,9 @@ func (svc *Service) handleCreate(r *admin.Request, body CreateRequest) (Created,
 	if err != nil || lifetime == 0 || lifetime > MaxLifetime {
 		return Created{}, admin.Errorf(admin.BadRequest, "invalid lifetime %.40q of a join token: use a time from 1s to 7 days, such as 1h", body.Expires)
 	}
+	if svc.cluster.Config() != nil && svc.cluster.Config().Witness {
+		return Created{}, admin.Errorf(admin.Conflict, "%v", setup.ErrTokenFromWitness)
+	}
 	if err := svc.prepareWrite(r); err != nil {
 		return Created{}, err
 	}
@@ -144,11 +147,12 @@ func (svc *Service) handleCreate(r *admin.Request, body CreateRequest) (Created,
 }
 
 // seeds returns the gossip addresses of the members: this node's, then those of the nodes that follow the log, then the others.
+// It omits witnesses, which cannot tell a new node the settings of the others.
 func (svc *Service) seeds() []string {
 	capable, others := svc.env.NodesWith(capability.Member | capability.FollowsLog)
 	seeds := []string{svc.cluster.Config().Listen.String()}
 	for _, n := range slices.Concat(capable, others) {
-		if n.Addr != "" && !n.Self {
+		if n.Addr != "" && !n.Self && !n.Witness {
 			seeds = append(seeds, n.Addr)
 		}
 	}

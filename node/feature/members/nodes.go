@@ -128,9 +128,11 @@ type ConfigComparison struct {
 // compareConfigs returns a comparison for each element of list, which is from queryMembers.
 func compareConfigs(list []Member) []ConfigComparison {
 	comparisons := make([]ConfigComparison, len(list))
+	isWitnessSelf := func(m Member) bool { return m.Self && m.Witness }
 	for i, m := range list {
 		c := ConfigComparison{Node: m.DisplayName(), Hash: m.Info.ConfigHash, Since: m.Info.ConfigLoaded, Diffs: []string{}}
 		c.Same = slices.ContainsFunc(list, func(own Member) bool { return own.Self && own.Info.ConfigHash == c.Hash })
+		c.Same = c.Same || m.Witness || slices.ContainsFunc(list, isWitnessSelf) // a witness has no configuration that could differ
 		if m.ConfigDiff != "" {
 			c.Diffs = append(c.Diffs, m.ConfigDiff)
 		}

@@ -199,7 +199,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 		r.Keys = append(r.Keys, purged)
 		purges = append(purges, Purge{Zone: k.Zone, Key: []byte(k.Key)})
 	}
-	members := f.env.Nodes()
+	members := f.env.ServingNodes()
 	var failed map[string]error
 	if f.service != nil {
 		failed, err = f.service.Broadcast(ctx, localErr, purges...)
@@ -250,7 +250,7 @@ func pendingReason(n *admin.Node, err error) string {
 
 // otherNodeIDs returns the IDs of all other nodes, whether or not they are reachable.
 func (f *Feature) otherNodeIDs() (ids []string) {
-	for _, m := range f.env.Nodes() {
+	for _, m := range f.env.ServingNodes() {
 		if !m.Self {
 			ids = append(ids, m.ID)
 		}

@@ -32,7 +32,7 @@ func (c envCluster) SelfID() string { return string(c.cluster.SelfID()) }
 const unreachableNodeGracePeriod = 3 * time.Second
 
 func (c envCluster) Members() (list []Member) {
-	for _, n := range c.Nodes() {
+	for _, n := range c.ServingNodes() {
 		m := Member{ID: n.ID, Name: n.DisplayName(), Alive: n.Alive, Capabilities: n.Capabilities}
 		if !n.Alive && !n.Stopped && time.Since(n.Since) < unreachableNodeGracePeriod {
 			m.Alive = true

@@ -16,7 +16,7 @@ type clusterAPI interface {
 type envAPI interface {
 	CallNode(ctx context.Context, n admin.Node, method string, body []byte, into any) error
 	CatchUpForWrite(ctx context.Context) error
-	Nodes() []admin.Node
+	ServingNodes() []admin.Node
 	SelfName() string
 	WriteError(ctx context.Context, err error) error
 }

@@ -35,6 +35,9 @@ func (svc *Service) collectUsage(ctx context.Context, request usageRequest) *clu
 	c := &clusterUsage{byNode: map[string]nodeUsage{}, unused: idle.Status{IdleMS: math.MaxInt64}, time: time.Now()}
 	var serving []admin.Node
 	for _, n := range svc.env.AllNodes() {
+		if n.Witness {
+			continue
+		}
 		if d := svc.cluster.Departure(state.NodeID(n.ID)); d.Stopped || d.Replaced {
 			c.unused.IdleMS = min(c.unused.IdleMS, max(0, time.Since(d.Time).Milliseconds())) // it may have used any server until then
 		} else {

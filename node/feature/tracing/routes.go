@@ -117,7 +117,7 @@ func (svc *Service) replaceRule(r *admin.Request, rule *Rule) (result Result, er
 		return Result{}, svc.env.WriteError(ctx, err)
 	}
 	result.Rule, err = svc.activeRule()
-	problems, responded := svc.confirmQuery.All(ctx, svc.env.Nodes(), result.Index)
+	problems, responded := svc.confirmQuery.All(ctx, svc.env.ServingNodes(), result.Index)
 	result.Coverage = admin.Coverage{Nodes: []string{}, Missing: responded.Missing}
 	for i, node := range responded.Nodes {
 		if problems[i] == "" {

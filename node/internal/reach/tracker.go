@@ -271,7 +271,7 @@ func (t *Tracker) usage() *clusterUsage {
 
 // lacksUsage reports whether the usage of a live node is unknown: it runs an older release, or one of the two has just started.
 func (t *Tracker) lacksUsage() bool {
-	return slices.ContainsFunc(t.cluster.OtherAliveNodes(), func(id string) bool { return t.seen[id].encoded == nil })
+	return slices.ContainsFunc(t.cluster.OtherServingNodes(), func(id string) bool { return t.seen[id].encoded == nil })
 }
 
 // readRecords notes the usage of the other live nodes, and returns their probe results by node ID.
@@ -279,7 +279,7 @@ func (t *Tracker) readRecords() map[string]reachRecord {
 	records := map[string]reachRecord{}
 	g := t.cluster.Gossip()
 	now := time.Now()
-	for _, id := range t.cluster.OtherAliveNodes() {
+	for _, id := range t.cluster.OtherServingNodes() {
 		records[id] = decodeReachRecord(g.GetRecord(id, RecordKind, 0))
 		if value := g.GetRecord(id, usageRecordKind, 0); len(value) > 0 {
 			t.seen[id] = seenUsage{encoded: value, seenAt: now}

@@ -21,6 +21,7 @@ const (
 	CannotAccept
 	MissesUpstream
 	Flapping // the node has recovered, but has failed repeatedly
+	Witness
 )
 
 // Decision is the result of Decide.
@@ -42,6 +43,11 @@ func (d Decision) IsReady() bool { return d.State == Ready }
 
 // Decide takes no lock, reads no clock and logs nothing.
 func Decide(f Facts, past History, now time.Time) (Decision, History) {
+	if f.Cluster.IsWitness { // it has no traffic to give up, so nothing is a fault
+		var d Decision
+		d.State, d.Reason = stateOf(&f, &d)
+		return d, past
+	}
 	self := f.Cluster.Self
 	var cause string
 	self.Faults, cause = f.ownFaults()
@@ -87,6 +93,8 @@ func stateOf(f *Facts, d *Decision) (State, string) {
 		return Rejected, "is rejected by the cluster"
 	case !f.PortsListen || f.Cluster.LacksRoutes:
 		return Starting, "is starting"
+	case f.Cluster.IsWitness:
+		return Witness, "is a witness"
 	case !d.Withdrawn:
 		return Ready, ""
 	case d.Faults&capability.NoClientLink != 0:

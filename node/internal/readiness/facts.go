@@ -25,6 +25,7 @@ type Facts struct {
 
 // ClusterFacts comes from Raft and gossip.
 type ClusterFacts struct {
+	IsWitness       bool
 	Rejected        bool
 	AwaitsAdmission bool
 	Isolated        bool   // no node answers, but gossip has not declared them dead yet
