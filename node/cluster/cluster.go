@@ -62,6 +62,7 @@ type Cluster struct {
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
 	versionState       func() VersionState
+	hasOtherSites      func() bool
 	replica            Replica // nil unless the node is an Ingress controller
 	stopHooks          []stopHook
 	beforeServingHooks []func()

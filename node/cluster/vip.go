@@ -47,11 +47,17 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 		Inherited:        c.vipHandover,
 		FlapFile:         c.vipFlapFile,
 		Readiness:        c.readiness,
+		HasOtherSites:    c.hasOtherSites,
 		IsJoining:        c.isJoiningExistingCluster,
 		GossipVIPClaims:  func(claims string) { c.sendMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
 	})
 	c.vipAgent.Store(agent)
 	return agent.InitialClaims(), nil
+}
+
+// SetSiteComparison sets vip.Options.HasOtherSites. It must be called before Open.
+func (c *Cluster) SetSiteComparison(hasOtherSites func() bool) {
+	c.hasOtherSites = func() bool { return c.startupResources.hasSharedConfig && hasOtherSites() }
 }
 
 // SetConnectionKeeper sets what keeps the connections of a virtual IP that moves. It must be called before Open.

@@ -44,6 +44,7 @@ type clusterAPI interface {
 
 // syncerAPI is the part of statesync.Syncer that the feature uses.
 type syncerAPI interface {
+	AwaitsFirstVersion() bool
 	ConfigDiffs() map[string]string
 	DNSProblems() []string
 	PortsClosedReason() string

@@ -27,6 +27,7 @@ type nodeHealthSnapshot struct {
 	diskSpaceWarning string
 	epochMismatch    string
 	hasLostRaftLog   bool
+	lacksVersion     bool // see statesync.Syncer.AwaitsFirstVersion
 	taskFailures     []task.Failure
 
 	criticalLocalities []string
@@ -205,7 +206,10 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 	}
 	for _, text := range c.ConfigDiffs {
 		name, diff, _ := strings.Cut(text, ": ")
-		o.addFinding(KindConfigDrift, name, fmt.Sprintf("configuration differs on node %s", name), diff)
+		p := o.addFinding(KindConfigDrift, name, fmt.Sprintf("configuration differs on node %s", name), diff)
+		if o.lacksVersion && !strings.Contains(diff, "in the cluster block") { // a version does not replace that block
+			p.Action = `the nodes share no configuration yet; run "weir config apply FILE" with the sites that all of them should serve`
+		}
 	}
 	for _, n := range c.Outdated {
 		o.addFinding(KindNodeOutdated, n.String(), fmt.Sprintf("node %s runs an older version", n), "changes that need the newer version are rejected")

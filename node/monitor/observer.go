@@ -138,6 +138,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
 	o.epochMismatch = svc.env.Raft().EpochMismatch()
 	o.hasLostRaftLog = svc.env.Raft().HasLostOnlyLogWithin(24 * time.Hour)
+	o.lacksVersion = svc.syncer.AwaitsFirstVersion()
 	o.isShortOfCPU = svc.cluster.IsShortOfCPU()
 	o.taskFailures = svc.env.Tasks.Failures()
 	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.balancer)

@@ -29,6 +29,9 @@ type configDrift struct {
 	publishedByNode        map[string]publishedHash // by the ID of each other node
 	diffsByNode            map[string]string        // description of the differences, by node ID
 	fingerprintFetchFailed map[string]bool          // nodes whose configuration hashes could not be fetched
+
+	configuredAt       time.Time // when localRecord was first set
+	awaitsFirstVersion bool      // see Syncer.AwaitsFirstVersion
 }
 
 // publishedHash is the latest configuration hash that a node has published. Either value or legacyHash is set.
@@ -51,16 +54,20 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	}
 	own := fingerprintOf(cfg, f.cluster.Config()) // use the cluster block from startup; a reload does not change it
 	record := own.gossipRecordValue()
-	f.setLocalFingerprint(own, record)
+	f.setLocalFingerprint(own, record, cfg.Shared != nil && cfg.Own == nil)
 	f.putGossipRecord(recordKindConfigHash, 0, record)
 	f.putGossipRecord(recordKindLegacyConfigHash, 0, []byte(legacyHashZeros))
 }
 
-func (f *Syncer) setLocalFingerprint(own configFingerprint, record []byte) {
+func (f *Syncer) setLocalFingerprint(own configFingerprint, record []byte, awaitsFirstVersion bool) {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	f.configDrift.localFingerprint = own
 	f.configDrift.localRecord = record
+	f.configDrift.awaitsFirstVersion = awaitsFirstVersion
+	if f.configDrift.configuredAt.IsZero() {
+		f.configDrift.configuredAt = time.Now()
+	}
 	for id := range f.configDrift.publishedByNode {
 		f.startConfigComparison(id)
 	}

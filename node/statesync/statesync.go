@@ -124,6 +124,7 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 // Attach connects f to the cluster that it observes, which must not be open yet.
 func (f *Syncer) Attach(c *cluster.Cluster) {
 	f.cluster = c
+	c.SetSiteComparison(f.hasOtherSites)
 	f.service = serviceMonitor{tracker: reach.NewTracker(f.Balancer, c), wakeup: make(chan struct{}, 1)}
 	f.Balancer.FollowReadiness(func() lb.Readiness { return readinessOf(c.Readiness().Decision().State) })
 	f.endpoints = &endpointStore{documents: c.Store(), log: f.log, wakeup: make(chan struct{}, 1), byKey: map[string]*storedEndpoints{}}

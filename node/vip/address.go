@@ -30,6 +30,8 @@ type address struct {
 	hasFailed bool                // it has, and cannot serve it now
 	waits     bool                // the address must not move to this node yet
 	unheld    sustained.Condition // no live node holds it
+
+	isSubstitute, givesBack bool // see updateSubstitute
 }
 
 func (ip *address) isHeld() bool {

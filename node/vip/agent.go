@@ -73,6 +73,7 @@ type Options struct {
 
 	Readiness     *readiness.Owner           // gets the agent's facts; if nil, the agent has an owner of its own
 	GaveUpTraffic func() bool                // reports a fault of the node that Readiness does not know; may be nil
+	HasOtherSites func() bool                // reports that the node serves other sites than the cluster, see othersites.go; may be nil
 	FlapFile      *durable.File[FlapHistory] // keeps the node's recent failures across restarts; may be nil
 }
 

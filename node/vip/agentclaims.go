@@ -13,7 +13,7 @@ func (a *Agent) ownClaims() (list []VIPClaim) {
 			able = a.completeCloudClaim(ip, &claim)
 		}
 		ip.lowerPriority(&claim)
-		if able && (!isJoining || claim.Held) {
+		if able && !ip.givesBack && (!isJoining || claim.Held) {
 			list = append(list, claim)
 		}
 	}
