@@ -108,7 +108,7 @@ func (r *run) recoverQuorum(n *node, clusterID string) bool {
 		r.setKeys(majority[0], nil) // its log is then longer than the recovered one
 	}
 	missing := r.writesMissingOn(n)
-	r.promises.nodesChanged(r.nodes...)
+	r.promises.nodesChanged(r.members()...)
 	if r.command(n, "cluster", "recover", "--cluster-id", clusterID) != 0 {
 		return false
 	}

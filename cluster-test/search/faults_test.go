@@ -97,7 +97,7 @@ func clientLinks(r *run, _ *node, _ []*node) []simhost.Fault {
 
 // innerLinks returns the second interface, which has the other nodes and the backends.
 func innerLinks(r *run, n *node, _ []*node) []simhost.Fault {
-	return append(backendLinks(r, n, nil), peerLinks(r, n, without(r.nodes, []*node{n}))...)
+	return append(backendLinks(r, n, nil), peerLinks(r, n, without(r.members(), []*node{n}))...)
 }
 
 func backendLinks(r *run, n *node, _ []*node) []simhost.Fault {
@@ -113,8 +113,8 @@ func appLinks(r *run, _ *node, _ []*node) (links []simhost.Fault) {
 
 // peerLinks leaves the nodes that share the fault connected, unless those are all.
 func peerLinks(r *run, _ *node, others []*node) (links []simhost.Fault) {
-	if len(others) == 0 {
-		others = r.nodes
+	if len(without(others, r.witnesses)) == 0 {
+		others = r.members()
 	}
 	for _, other := range others {
 		for _, protocol := range []string{"tcp", "udp"} {
@@ -215,7 +215,7 @@ func (r *run) inject(f *fault) {
 			f.repairs = append(f.repairs, n.DNS.FailAll())
 			continue
 		}
-		for _, calls := range f.calls(r, n, without(r.nodes, f.nodes)) {
+		for _, calls := range f.calls(r, n, without(r.members(), f.nodes)) {
 			f.repairs = append(f.repairs, n.Inject(f.applyMode(calls)))
 		}
 		if f.mode == "unplugged" {

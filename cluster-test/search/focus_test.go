@@ -69,6 +69,11 @@ func mainFocuses() []focus {
 
 func otherFocuses() []focus {
 	return []focus{
+		{ // witnesses
+			settings:     map[string]choices{"witness": words("on"), "nodes": words("2 2 2 2 3 4"), "config": words("local shared")},
+			operations:   words("stop stop restart break break stop-witness restart-witness break-witness set-key set-keys replace transfer"),
+			dependencies: words(clusterLinks + " disk"),
+		},
 		{ // planned moves
 			settings:   map[string]choices{"entry": words("arp"), "uploads": words("10s 45s"), "prefer": words("off on")},
 			operations: words("drain drain drain stop restart restart-each replace grow reload"),

@@ -32,7 +32,7 @@ func (s step) String() string { return strings.Join(s, " ") }
 const interrupt = "interrupt"
 
 // strikes are the operations that can interrupt another.
-var strikes = choices{"stop", "restart", "restart", "break", "break", "fail-backends"}
+var strikes = choices{"stop", "restart", "restart", "break", "break", "fail-backends", "stop-witness"}
 
 func (s step) isValid() bool {
 	if s[0] != interrupt {
@@ -70,6 +70,7 @@ var settingValues = map[string]choices{
 	"downloads":  {"off", "off", "off", "on"},  // they delay drains and shutdowns
 	"uploads":    {"off", "off", "10s", "45s"}, // how long those to a virtual IP last, with entry=arp
 	"distribute": {"off", "off", "on"},         // with entry=arp
+	"witness":    {"off", "off", "on"},         // a further machine only votes, unless there is one node; see witness_test.go
 	"canary":     {"off", "off", "off", "off", "off", "off", "off", "on"},
 	"cache":      {"off", "off", "off", "off", "off", "off", "off", "on"},
 }

@@ -165,6 +165,7 @@ func (r *run) checkRepaired() {
 		r.checkServesAllUsers(n)
 	}
 	r.checkAllSlotsUsable()
+	r.checkWitness()
 	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)
 }
 
@@ -179,7 +180,7 @@ func (r *run) awaitInvariant(i invariant, limit time.Duration, check func() erro
 }
 
 func (r *run) checkHealthy() error {
-	for _, n := range filter(r.nodes, func(n *node) bool { return !n.replaced }) {
+	for _, n := range filter(r.members(), func(n *node) bool { return !n.replaced }) {
 		health, err := n.Client().Health(r.T.Context())
 		if err != nil {
 			return fmt.Errorf("%s: %w", n, err)

@@ -31,6 +31,29 @@ type node struct {
 
 func (n *node) isUp() bool { return !n.stopped && n.IsRunning() }
 
+// stopBy stops the node with one of stopMethods. A node whose startup may hang on its disk needs SIGKILL.
+func (n *node) stopBy(method string, mayHang bool) {
+	switch {
+	case method == "power-off":
+		n.powerOn = n.PowerOff()
+	case method == "kill" || mayHang:
+		n.Kill()
+	case method == "quit":
+		n.Quit()
+	default:
+		n.Stop()
+	}
+}
+
+func (n *node) powerOnAndLaunch() {
+	if n.powerOn != nil {
+		n.powerOn()
+		n.powerOn = nil
+	}
+	n.stopped = false
+	n.Launch()
+}
+
 func (r *run) running() []*node { return filter(r.nodes, (*node).isUp) }
 
 // stopMethods lists SIGQUIT, SIGTERM, SIGKILL and the loss of power, with which the disk loses what was not synced.
@@ -91,18 +114,7 @@ func (r *run) stop(method string, nodes ...*node) {
 	changes := r.promises.changes
 	stuck := filter(nodes, func(n *node) bool { return n.starting && !r.has(n, store) })
 	r.observeWhile(func() {
-		inParallel(nodes, func(_ int, n *node) {
-			switch {
-			case method == "power-off":
-				n.powerOn = n.PowerOff()
-			case method == "kill" || slices.Contains(stuck, n):
-				n.Kill()
-			case method == "quit":
-				n.Quit()
-			default:
-				n.Stop()
-			}
-		})
+		inParallel(nodes, func(_ int, n *node) { n.stopBy(method, slices.Contains(stuck, n)) })
 	})
 	if isClean && !(isPlanned && r.promises.hasHealed()) { // it may have served until now
 		r.promises.allowFailover()
@@ -116,15 +128,10 @@ func (r *run) stop(method string, nodes ...*node) {
 func (r *run) start(nodes ...*node) {
 	for _, n := range nodes {
 		r.promises.nodeStarts(n)
-		if n.powerOn != nil {
-			n.powerOn()
-			n.powerOn = nil
-		}
-		n.stopped = false
 		n.replaced = false
 		n.starting = true
 		n.untried = nil
-		n.Launch()
+		n.powerOnAndLaunch()
 		r.logf("  %s starts", n)
 	}
 	if len(nodes) == 1 {
@@ -199,7 +206,7 @@ func (r *run) addNode(locality string) {
 	for _, member := range filter(r.nodes, func(n *node) bool { return !n.replaced }) {
 		machine.Join = append(machine.Join, member.Node)
 	}
-	isIntactPair := r.settings.number("nodes") == 2 && r.promises.isIntact()
+	isIntactPair := numMachines(r.settings) == 2 && r.promises.isIntact()
 	n := r.configure(machine, locality)
 	if isIntactPair { // else two new nodes could start a second cluster
 		n.ClusterLines += "expect 2;"

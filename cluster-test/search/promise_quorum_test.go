@@ -7,7 +7,8 @@ import (
 )
 
 func (p *promises) allRun() bool {
-	return !slices.ContainsFunc(p.r.nodes, func(n *node) bool { return !n.replaced && (!n.isUp() || n.starting) })
+	lacksWitness := len(without(p.r.witnesses, p.r.votingMembers())) > 0
+	return !lacksWitness && !slices.ContainsFunc(p.r.nodes, func(n *node) bool { return !n.replaced && (!n.isUp() || n.starting) })
 }
 
 // isIntact reports whether all nodes run and vote.
@@ -15,7 +16,7 @@ func (p *promises) isIntact() bool { return len(p.failed) == 0 && p.allRun() }
 
 // isSettledPair reports whether either of two nodes can stop cleanly, and leave the quorum to the other.
 func (p *promises) isSettledPair() bool {
-	return len(p.r.nodes) == 2 && len(p.settled) == 2 && p.isIntact() && p.hasHealed() && !p.r.recovered
+	return len(p.r.members()) == 2 && len(p.settled) == 2 && p.isIntact() && p.hasHealed() && !p.r.recovered
 }
 
 // keepsQuorumWithout reports whether the cluster tolerates its failures so far, and those of further nodes.

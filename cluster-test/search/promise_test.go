@@ -85,7 +85,7 @@ func (p *promises) start(r *run) {
 	*p = promises{
 		r:                  r,
 		changedAt:          time.Now(),
-		settled:            r.running(),
+		settled:            r.votingMembers(),
 		avoidsServersUntil: map[*node]time.Time{},
 	}
 	p.fixHolders()
@@ -101,7 +101,7 @@ func (p *promises) update() {
 	}
 	p.updateNodeStates()
 	if time.Since(p.changedAt) >= voterSettleTime && p.mustReplicate() {
-		p.settled = p.r.running()
+		p.settled = p.r.votingMembers()
 		p.failed = nil
 		p.votesSpread = true
 		if p.fixedHolders == nil && p.hasHealed() && p.hasUnpreferredAddress() {

@@ -17,6 +17,7 @@ type run struct {
 	addresses []string // the virtual IPs
 
 	nodes     []*node
+	witnesses []*node // at most one
 	previous  []*node // those of the last step
 	faults    []*fault
 	strike    *strike // that waits for its time
@@ -57,7 +58,7 @@ const observeInterval = 1300 * time.Millisecond
 
 func runHistory(t *testing.T, cluster settings, steps stepSource) tally {
 	counts := tally{}
-	nodetest.Run(t, cluster.number("nodes"), func(c *nodetest.Cluster) {
+	nodetest.Run(t, numMachines(cluster), func(c *nodetest.Cluster) {
 		c.LogLines = 400
 		r := &run{Cluster: c, settings: cluster, entry: cluster.get("entry"), tally: counts}
 		r.startSite()
@@ -209,6 +210,7 @@ func (r *run) repairAll() {
 	}
 	r.correctDNS()
 	r.observeFor(time.Second)
+	r.startWitness()
 	r.start(r.stoppedNodes()...)
 	r.undrain()
 	r.retryInterruptedLoads()

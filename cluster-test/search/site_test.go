@@ -143,8 +143,12 @@ func (r *run) startSite() {
 			r.addresses = append(r.addresses, fmt.Sprint("203.0.113.", 10+i))
 		}
 	}
-	for i, machine := range r.Nodes {
+	size := r.settings.number("nodes")
+	for i, machine := range r.Nodes[:size] {
 		r.configure(machine, r.localityOf(i)).Launch()
+	}
+	for _, machine := range r.Nodes[size:] {
+		r.configureWitness(machine).Launch()
 	}
 	r.AwaitFormed()
 	if hasSharedConfig(r.settings) {
