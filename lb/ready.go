@@ -9,11 +9,12 @@ const (
 	Starting                   // waiting for the startup sync with other nodes
 	RefusedByCluster           // the cluster has rejected this node
 	Draining
-	OutOfSync      // the node cannot follow the cluster's decisions, and other nodes can take its traffic
-	NoClientLink   // clients cannot reach the node, but can reach others
-	CannotAccept   // the node cannot accept connections, and others have room
-	MissesUpstream // another node reaches more upstreams
-	Flapping       // the node has recovered, but has failed repeatedly
+	OutOfSync       // the node cannot follow the cluster's decisions, and other nodes can take its traffic
+	NoClientLink    // clients cannot reach the node, but can reach others
+	CannotAccept    // the node cannot accept connections, and others have room
+	MissesUpstream  // another node reaches more upstreams
+	Flapping        // the node has recovered, but has failed repeatedly
+	FailsLocalCheck // a local check fails, and those of another node pass
 )
 
 // String returns the text that a `ready` location responds with.
@@ -35,6 +36,8 @@ func (r Readiness) String() string {
 		return "unable to reach an upstream"
 	case Flapping:
 		return "waiting after repeated failures"
+	case FailsLocalCheck:
+		return "failing a local check"
 	}
 	return "ready"
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/localcheck"
 	"github.com/weir-lb/weir/node/feature/logins"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/outlier"
@@ -131,6 +132,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		outlier.NewFeature(env),
 		sharedload.New(env),
 		portcheck.New(env),
+		localcheck.New(env, n.oldProc != nil),
 		n.newSteering(env, plane),
 		tracing.New(env),
 		purges,

@@ -17,6 +17,8 @@ const (
 	Full
 	// Outdated means that the node is an Ingress controller that cannot follow the Kubernetes API server, although another one can.
 	Outdated
+	// FailsLocalCheck means that a program of the node's local_check directives fails.
+	FailsLocalCheck
 )
 
 // Reason returns why a node with f takes no traffic, as a phrase that follows the node's name, or "".
@@ -26,6 +28,8 @@ func (f Faults) Reason() string {
 		return "is unreachable for clients"
 	case f&CannotAccept != 0:
 		return "is unable to accept connections"
+	case f&FailsLocalCheck != 0:
+		return "is failing a local check"
 	case f&Outdated != 0:
 		return "is cut off from the Kubernetes API server"
 	case f&MissesUpstream != 0:

@@ -100,16 +100,17 @@ func (f *Syncer) UnreachableUpstreams() map[config.UpstreamKey]string {
 // readinessOf returns a state as the balancer names it.
 func readinessOf(s readiness.State) lb.Readiness {
 	return [...]lb.Readiness{
-		readiness.Starting:       lb.Starting,
-		readiness.Ready:          lb.Ready,
-		readiness.Rejected:       lb.RefusedByCluster,
-		readiness.Draining:       lb.Draining,
-		readiness.OutOfSync:      lb.OutOfSync,
-		readiness.NoClientLink:   lb.NoClientLink,
-		readiness.CannotAccept:   lb.CannotAccept,
-		readiness.MissesUpstream: lb.MissesUpstream,
-		readiness.Flapping:       lb.Flapping,
-		readiness.Witness:        lb.Starting, // it has no "ready" location
+		readiness.Starting:        lb.Starting,
+		readiness.Ready:           lb.Ready,
+		readiness.Rejected:        lb.RefusedByCluster,
+		readiness.Draining:        lb.Draining,
+		readiness.OutOfSync:       lb.OutOfSync,
+		readiness.NoClientLink:    lb.NoClientLink,
+		readiness.CannotAccept:    lb.CannotAccept,
+		readiness.MissesUpstream:  lb.MissesUpstream,
+		readiness.Flapping:        lb.Flapping,
+		readiness.Witness:         lb.Starting, // it has no "ready" location
+		readiness.FailsLocalCheck: lb.FailsLocalCheck,
 	}[s]
 }
 

@@ -193,7 +193,7 @@ func testedElsewhere() map[string]string {
 		"mqtt_rewrite_buffer_size":       "lb/tests/stream TestStreamMQTT",
 		"mqtt_set_connect":               "lb/tests/stream TestStreamMQTT",
 		"api_listen":                     process + "TestAPIPortFollowsReloadsAndUpgrades",
-		"local_check":                    "node/privsep TestPrivsepKillsCanceledProgram",
+		"local_check":                    simulation + "TestLocalCheckMovesTraffic",
 		"notify":                         "node/privsep TestPrivsepRunsOnlyConfiguredPrograms",
 		"viewer_group":                   process + "TestViewerGroup",
 		"audit_log":                      "cluster-test/e2e/management TestAuditLogSurvivesFailures",

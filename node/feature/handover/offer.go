@@ -50,6 +50,9 @@ type offerDetails struct {
 	VirtualIPs     []ipDetails     `json:"virtual_ips,omitempty"`
 	Uses           []reach.Use     `json:"uses,omitempty"`
 	Findings       []reach.Finding `json:"findings,omitempty"`
+	// FailingCheck is a local check that fails, with the cause. IsOutranked means that the node is about to give up its traffic.
+	FailingCheck string `json:"failing_check,omitempty"`
+	IsOutranked  bool   `json:"outranked,omitempty"`
 }
 
 // ipDetails describes a virtual IP in a node's configuration.
@@ -109,6 +112,8 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 	details.NotReadyReason = cmp.Or(decision.Reason, self.NotReadyReason)
 	details.Flapping = decision.State == readiness.Flapping
 	details.ReturnsAt = decision.ReturnsAt
+	details.FailingCheck = svc.cluster.Readiness().Facts().LocalCheck.Failure
+	details.IsOutranked = !svc.cluster.Readiness().History().OutrankedSince.IsZero()
 	details.HasMajority = hasMajority
 	details.HasBGP = routing != nil
 	for i, status := range svc.cluster.VIPStatus() {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/internal/reach"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -45,9 +46,14 @@ func (a address) assess(p peer) assessment {
 	if reason := a.obstacle(p); reason != "" {
 		return assessment{unable, reason}
 	}
+	failingCheck := p.failingCheck()
 	switch {
-	case !a.needsCheck, a.isVirtualIP() && a.isServedBy(p):
+	case a.isVirtualIP() && a.isServedBy(p):
 		return assessment{fitness: fit}
+	case failingCheck != "" && p.details.IsOutranked:
+		return assessment{unable, failingCheck}
+	case !a.needsCheck:
+		return assessment{fit, failingCheck}
 	case p.isSilent:
 		return assessment{untested, reasonSilent}
 	case p.details == nil:
@@ -65,7 +71,15 @@ func (a address) assess(p peer) assessment {
 	if list := describeFindings(p.findings, reach.Minor); list != "" {
 		return assessment{fit, "cannot reach the rarely used " + list}
 	}
-	return assessment{fitness: fit}
+	return assessment{fit, failingCheck}
+}
+
+// failingCheck describes a local check that fails on p, or returns "".
+func (p peer) failingCheck() string {
+	if p.details == nil || p.details.FailingCheck == "" {
+		return ""
+	}
+	return capability.FailsLocalCheck.Reason() + " (" + p.details.FailingCheck + ")"
 }
 
 func (a address) canMoveTo(p peer) bool { return a.assess(p).isAcceptable() }

@@ -22,6 +22,7 @@ const (
 	MissesUpstream
 	Flapping // the node has recovered, but has failed repeatedly
 	Witness
+	FailsLocalCheck
 )
 
 // Decision is the result of Decide.
@@ -61,7 +62,7 @@ func Decide(f Facts, past History, now time.Time) (Decision, History) {
 	if self.Faults&capability.CannotAccept != 0 {
 		h.ClientsLeftAt = now
 	}
-	h.HasListened = f.PortsListen
+	h.HasListened = f.PortsListen && !f.LocalCheck.IsAwaited
 
 	d := Decision{Faults: self.Faults | h.WithdrawnFor, Withdrawn: h.Withdrawn, Loss: f.Service.Loss}
 	if !self.Capabilities.Has(capability.Current) { // it has not recovered yet
@@ -77,7 +78,8 @@ func Decide(f Facts, past History, now time.Time) (Decision, History) {
 	}
 	isRecovering := h.IsFaulty || !d.ReturnsAt.IsZero()
 	mayServeWorse := self.missesUpstream() || f.Service.IsInDoubt || f.Service.IsUntested
-	d.IsLastChoice = isRecovering || mayServeWorse || now.Before(f.StandsBackUntil)
+	standsBack := now.Before(f.StandsBackUntil) || self.failsLocalCheck()
+	d.IsLastChoice = isRecovering || mayServeWorse || standsBack
 	if self.servesNobody() {
 		d.Loss = Loss{IsKnown: true, Percent: 100, Yields: true}
 	}
@@ -91,7 +93,7 @@ func stateOf(f *Facts, d *Decision) (State, string) {
 		return Draining, "is draining"
 	case f.Cluster.Rejected:
 		return Rejected, "is rejected by the cluster"
-	case !f.PortsListen || f.Cluster.LacksRoutes:
+	case !f.PortsListen || f.Cluster.LacksRoutes || f.LocalCheck.IsAwaited:
 		return Starting, "is starting"
 	case f.Cluster.IsWitness:
 		return Witness, "is a witness"
@@ -101,6 +103,8 @@ func stateOf(f *Facts, d *Decision) (State, string) {
 		return NoClientLink, d.Problem
 	case d.Faults&capability.CannotAccept != 0:
 		return CannotAccept, d.Problem
+	case d.Faults&capability.FailsLocalCheck != 0:
+		return FailsLocalCheck, d.Problem
 	case d.Faults&capability.MissesUpstream != 0:
 		return MissesUpstream, d.Problem
 	case d.Faults&capability.Flapping != 0:
@@ -203,10 +207,21 @@ func (c *comparison) isDue(outrankedFor time.Duration) bool {
 	switch {
 	case !c.past.HasListened && !c.self.Capabilities.Has(capability.FollowsLog): // it starts with outdated state, and has no traffic yet
 		return true
+	case !c.past.HasListened && c.self.failsLocalCheck():
+		return true
 	case c.past.Withdrawn && c.self.Faults.Reason() != "":
 		return true
 	case c.facts.Cluster.Isolated: // the other nodes may be dead, which takes gossip longer to conclude
 		return false
 	}
-	return c.past.Withdrawn || c.self.Faults&comparedFaults != 0 || outrankedFor >= c.facts.Cluster.SettleTime
+	return c.past.Withdrawn || c.self.Faults&comparedFaults != 0 || outrankedFor >= c.settleTime()
+}
+
+// settleTime returns how long the other nodes may take to report a fault that they share with this one.
+func (c *comparison) settleTime() time.Duration {
+	settle := c.facts.Cluster.SettleTime
+	if c.self.failsLocalCheck() && c.self.Faults&capability.CannotAccept == 0 {
+		return max(settle, c.facts.LocalCheck.Period+settle/2)
+	}
+	return settle
 }

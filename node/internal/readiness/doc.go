@@ -9,5 +9,6 @@
 //	loss.go     the comparison of nodes that cannot gossip
 //
 // A node that gives up its traffic keeps its ports open. It compares itself only with ready nodes, so two never leave their traffic to
-// each other, and a fault that all nodes share moves nothing. docs/reference/failover.md has the rules for operators.
+// each other, and a fault that all nodes share moves nothing. An operator adds causes of an outage with local_check; package localcheck
+// reports them as one fact. docs/reference/failover.md has the rules for operators.
 package readiness

@@ -18,9 +18,10 @@ type Facts struct {
 	// StandsBackUntil is when addresses may move to this node again, after it has failed the check of a drain.
 	StandsBackUntil time.Time
 
-	Cluster   ClusterFacts
-	Service   ServiceFacts
-	Addresses AddressFacts
+	Cluster    ClusterFacts
+	Service    ServiceFacts
+	Addresses  AddressFacts
+	LocalCheck LocalCheckFacts
 }
 
 // ClusterFacts comes from Raft and gossip.
@@ -79,6 +80,14 @@ type AddressFacts struct {
 	RivalYields          bool // see vip.VIPState
 }
 
+// LocalCheckFacts comes from the programs of the local_check directives.
+type LocalCheckFacts struct {
+	IsAwaited bool   // the node is starting, and a check has no result yet
+	Failure   string // a check that fails, with the cause; or ""
+	// Period is the time between that check's results. Other nodes may notice the same failure, or its end, that much later.
+	Period time.Duration
+}
+
 // ownFaults returns this node's faults, and the cause of the most serious.
 func (f *Facts) ownFaults() (faults capability.Faults, cause string) {
 	for _, fault := range []struct {
@@ -87,6 +96,7 @@ func (f *Facts) ownFaults() (faults capability.Faults, cause string) {
 	}{
 		{capability.MissesUpstream, f.Service.MissesUpstream},
 		{capability.Outdated, f.Cluster.Outdated},
+		{capability.FailsLocalCheck, f.LocalCheck.Failure},
 		{capability.CannotAccept, f.Service.CannotAccept},
 		{capability.NoClientLink, f.Addresses.LinkProblem},
 	} {

@@ -27,7 +27,7 @@ type History struct {
 	WithdrawnFor   capability.Faults // 0 if it is only out of sync
 	ClientsLeftAt  time.Time         // when it was last withdrawn for a fault, or could not accept
 	OutrankedSince time.Time         // zero while no other node could take its traffic
-	HasListened    bool              // an earlier decision had Facts.PortsListen
+	HasListened    bool              // an earlier decision had Facts.PortsListen, and awaited no local check
 }
 
 // Delay returns how long after its last fault traffic returns to the node.

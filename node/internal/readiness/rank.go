@@ -11,6 +11,8 @@ func (n Node) isReady() bool { return n.Capabilities.Has(capability.ServesClient
 
 func (n Node) missesUpstream() bool { return n.Faults&capability.MissesUpstream != 0 }
 
+func (n Node) failsLocalCheck() bool { return n.Faults&capability.FailsLocalCheck != 0 }
+
 // hasFault reports whether the node serves badly, or cannot follow the cluster's decisions.
 func (n Node) hasFault() bool {
 	return n.Faults.Reason() != "" || !n.Capabilities.Has(capability.Current)
@@ -58,6 +60,7 @@ func (n Node) rankOf(other candidate, hasRoom bool) rank {
 	theirs := other.Capabilities & capability.Current
 	for _, criterion := range []struct{ isWorse, isBetter bool }{
 		{isBetter: n.servesNobody()},
+		{isWorse: other.failsLocalCheck() && !n.failsLocalCheck(), isBetter: n.failsLocalCheck() && !other.failsLocalCheck()},
 		{isWorse: reachesLess || other.isMoreOutdatedThan(n), isBetter: reachesMore || n.isMoreOutdatedThan(other.Node)},
 		{isWorse: other.isOverloaded(), isBetter: n.isOverloaded() && canRelieve},
 		{isWorse: !theirs.Has(own), isBetter: !own.Has(theirs) && !other.IsUnproven},
