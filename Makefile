@@ -191,7 +191,7 @@ planted-bugs: need-go ## Plant each bug of cluster-test/planted, and report whic
 	@exec bin/planted-bugs
 
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
-	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 8 -run 'TestProduction|TestVagrant|TestAnsible'
+	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 6 -run 'TestProduction|TestVagrant|TestAnsible'
 
 .PHONY: machine-image test-machines vagrant-box
 MACHINE_IMAGE := /var/tmp/weir-machine-image

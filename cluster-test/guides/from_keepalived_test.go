@@ -140,6 +140,7 @@ func startKeepalivedPair(t *testing.T, proxy, instanceLines, configure string) *
 	for i, state := range []string{"MASTER", "BACKUP"} {
 		m := net.Machine(fmt.Sprint("lb", i+1), fmt.Sprint("192.168.33.", 21+i), filepath.Dir(deb))
 		f.Machines[m.Name] = m
+		m.Run("rm /etc/init.d/keepalived /etc/init.d/" + proxy) // for these, systemctl enable would reload systemd repeatedly
 		m.Run(configure)
 		m.Run("cat >/etc/keepalived/keepalived.conf <<'EOF'" + fmt.Sprintf(keepalivedConf, proxy, state, 150-50*i, instanceLines) + "EOF")
 		m.Run("ip route add default via 192.168.33.1 && systemctl -q enable --now " + proxy + " keepalived")
