@@ -4,6 +4,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // reportForeignFiles replaces the diagnostics of each file that has errors because it is a configuration of HAProxy or keepalived.
@@ -27,7 +29,7 @@ func (c *Config) reportForeignFiles() {
 			Msg:  "found a configuration of " + program + " instead of nginx syntax",
 			File: f.Name,
 			Line: line,
-			Hint: `run "weir help migrating-from-` + strings.ToLower(program) + `" to see how to translate it`,
+			Hint: `run "weir help migrating-from-` + ascii.ToLower(program) + `" to see how to translate it`,
 		})
 	}
 }
@@ -59,7 +61,7 @@ func significantLines(text string) iter.Seq2[int, []string] {
 		for line := range strings.Lines(text) {
 			number++
 			line, _, _ = strings.Cut(line, "#")
-			words := strings.Fields(line)
+			words := ascii.Fields(line)
 			if len(words) == 0 || strings.HasPrefix(words[0], "!") {
 				continue
 			}

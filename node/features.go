@@ -30,6 +30,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/sharedload"
 	"github.com/weir-lb/weir/node/feature/tokens"
 	"github.com/weir-lb/weir/node/feature/tracing"
+	"github.com/weir-lb/weir/node/internal/notify"
 	"github.com/weir-lb/weir/node/internal/upgradeorigin"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -143,6 +144,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		n.newDebugFeature(a),
 		lifecycle.New(env, n),
 		handover.New(env, addresses, n.Drain),
+		notify.New(env, a.Monitor.Health),
 		a.Monitor,
 	}
 }

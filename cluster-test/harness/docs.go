@@ -135,6 +135,8 @@ func LoadConfig(text string) (*config.Config, error) {
 			text += "http { server { listen 80; } }\n"
 		}
 	case strings.Contains(text, "stream {"):
+	case strings.HasPrefix(text, "notify "):
+		text += "http { server { listen 80; } }\n"
 	case !strings.Contains(text, "http {"):
 		text = "events {}\nhttp {\n" + text + "\n}\n"
 		if !strings.Contains(text, "server {") {

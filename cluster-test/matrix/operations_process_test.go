@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/node/feature/handover"
@@ -21,6 +22,14 @@ func processOperations() []*operation {
 		},
 		{name: "undrain", covers: []string{"POST /process/undrain"}, prepare: prepareUndrain, local: true, likeRestart: true},
 		{name: "reload", covers: []string{"POST /process/reload", "virtual IP port check"}, prepare: prepareReload, local: true},
+		{
+			name:           "notify-test",
+			covers:         []string{"POST /notify/test", "notifications"},
+			prepare:        prepareNotifyTest,
+			since:          unreleased,
+			local:          true,
+			needsProcesses: true,
+		},
 		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, likeRestart: true, permanent: true},
 		{
 			name:           "upgrade",
@@ -97,6 +106,20 @@ func prepareReload(c *cluster, _ *node) change {
 	log := c.unique("log")
 	reload := func(via *node) result { return via.editAndRun("error_log "+log+" notice;\n", "-s", "reload") }
 	return change{run: reload, observe: fileState(log), before: "not written", after: "written"}
+}
+
+// prepareNotifyTest adds a notification program that saves its input to the node's own file.
+func prepareNotifyTest(c *cluster, _ *node) change {
+	file := c.unique("notification")
+	test := func(via *node) result {
+		if text, _ := os.ReadFile(via.Path("weir.conf")); !strings.Contains(string(text), file) { // an earlier attempt may have added it
+			if r := via.editAndRun("notify /usr/bin/tee "+via.Path(file)+";\n", "-s", "reload"); r.exitCode != 0 {
+				return r
+			}
+		}
+		return via.weir("notify", "test")
+	}
+	return change{run: test, observe: fileState(file), before: "not written", after: "written"}
 }
 
 // prepareReopen rotates the error log.

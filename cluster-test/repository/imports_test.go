@@ -61,7 +61,7 @@ func packageLayers() [][]string {
 		{"node/admin"},
 		{anyFeature},
 		{"node/internal/steering", "node/internal/upgradeorigin", "node/monitor", "node/preflight"},
-		{"node/admin/compat", "node/configcheck"},
+		{"node/admin/compat", "node/configcheck", "node/internal/notify"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},
 		{"node"},

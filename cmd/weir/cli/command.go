@@ -58,6 +58,7 @@ func commands() []command {
 		{subcommand: subcommand{name: "oidc", summary: "End the single sign-on sessions of a user"}, subcommands: oidcSubcommands()},
 		{subcommand: subcommand{name: "cluster", summary: "Inspect and manage the cluster"}, subcommands: clusterSubcommands()},
 		{subcommand: subcommand{name: "node", summary: "Drain this node for maintenance, or return it to service"}, subcommands: nodeSubcommands()},
+		{subcommand: subcommand{name: "notify", summary: "Test the notifications of problems"}, subcommands: notifySubcommands()},
 		{
 			subcommand: subcommand{
 				name:              "upgrade",

@@ -194,7 +194,7 @@ func testedElsewhere() map[string]string {
 		"mqtt_set_connect":               "lb/tests/stream TestStreamMQTT",
 		"api_listen":                     process + "TestAPIPortFollowsReloadsAndUpgrades",
 		"local_check":                    simulation + "TestLocalCheckMovesTraffic",
-		"notify":                         "node/privsep TestPrivsepRunsOnlyConfiguredPrograms",
+		"notify":                         "cluster-test/guides TestNotificationsGuide",
 		"viewer_group":                   process + "TestViewerGroup",
 		"audit_log":                      "cluster-test/e2e/management TestAuditLogSurvivesFailures",
 		"cluster":                        simulation + "TestClusterReplicatesChanges",

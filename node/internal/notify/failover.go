@@ -1,0 +1,145 @@
+package notify
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/vip"
+)
+
+const (
+	// failoverPollInterval is short, because a node that has crashed may soon be back.
+	failoverPollInterval = 250 * time.Millisecond
+	// faultWindow is how far apart a move and a fault of the previous holder can be for the move to be a failover.
+	faultWindow = 5 * time.Second
+	// failoverLifetime is how long a node keeps a failover, in case it becomes the sender.
+	failoverLifetime = 2 * time.Minute
+	// failoverTolerance is by how much the times at which two nodes find a failover may differ.
+	failoverTolerance = 10 * time.Second
+)
+
+// failoverWatch finds the virtual IPs that move because their holder has failed, as opposed to a drain, a shutdown or the return of a node.
+// Every node with a program runs it, because the failed holder may be the sender.
+type failoverWatch struct {
+	mu        sync.Mutex
+	holders   map[string]admin.Node // the last single holder of each address
+	faults    map[nodeRun]fault
+	moves     []move // within faultWindow, and not yet explained by a fault
+	failovers map[string]admin.Problem
+}
+
+// nodeRun is one run of weir on a node. A fault of a later run, such as being slow to start, explains no move.
+type nodeRun struct {
+	id   string
+	boot uint64
+}
+
+type fault struct {
+	cause    string
+	lastSeen time.Time
+}
+
+type move struct {
+	address  string
+	from, to admin.Node
+	at       time.Time
+}
+
+func (s *Service) watchFailovers(ctx context.Context) {
+	if s.cluster.Config() == nil {
+		<-ctx.Done()
+		return
+	}
+	for tick.Await(ctx, s.scaled(failoverPollInterval)) {
+		var claimants []vip.Node
+		if len(s.cluster.Config().Addresses) > 0 {
+			self, others, _ := s.cluster.AddressView()
+			claimants = append(others, self)
+		}
+		s.failovers.update(time.Now(), s.env.AllNodes(), claimants)
+	}
+}
+
+func (w *failoverWatch) update(now time.Time, nodes []admin.Node, claimants []vip.Node) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.holders == nil {
+		w.holders = map[string]admin.Node{}
+		w.faults = map[nodeRun]fault{}
+		w.failovers = map[string]admin.Problem{}
+	}
+	holders := map[string][]admin.Node{}
+	for _, n := range nodes {
+		for _, address := range n.VirtualIPs {
+			holders[address] = append(holders[address], n)
+		}
+		if cause := faultOf(&n, claimants); cause != "" {
+			w.faults[nodeRun{id: n.ID, boot: n.Boot}] = fault{cause: cause, lastSeen: now}
+		}
+	}
+	for address, list := range holders {
+		if len(list) > 1 {
+			continue
+		}
+		if previous, known := w.holders[address]; known && previous.ID != list[0].ID {
+			w.moves = append(w.moves, move{address: address, from: previous, to: list[0], at: now})
+		}
+		w.holders[address] = list[0]
+	}
+	maps.DeleteFunc(w.faults, func(_ nodeRun, f fault) bool { return now.Sub(f.lastSeen) > faultWindow })
+	maps.DeleteFunc(w.failovers, func(_ string, p admin.Problem) bool { return now.Sub(p.Since) > failoverLifetime })
+	var unexplained []move
+	for _, m := range w.moves {
+		if f, found := w.faults[nodeRun{id: m.from.ID, boot: m.from.Boot}]; found {
+			p := m.problem(f.cause)
+			w.failovers[p.ID] = p
+		} else if now.Sub(m.at) < faultWindow {
+			unexplained = append(unexplained, m)
+		}
+	}
+	w.moves = unexplained
+}
+
+// faultOf returns why a node would lose its addresses against the operator's will, or "".
+func faultOf(n *admin.Node, claimants []vip.Node) string {
+	switch {
+	case n.Stopped, n.Draining:
+		return ""
+	case !n.Alive:
+		return "is unreachable"
+	case n.NotReadyReason != "":
+		return n.NotReadyReason
+	case n.IsImpaired():
+		return "is impaired"
+	}
+	i := slices.IndexFunc(claimants, func(other vip.Node) bool { return other.ID == n.ID })
+	if i >= 0 && slices.ContainsFunc(claimants[i].Claims, vip.VIPClaim.IsLastResort) {
+		return "has lost its link, or its hook has failed"
+	}
+	return ""
+}
+
+func (m *move) problem(cause string) admin.Problem {
+	text := fmt.Sprintf("virtual IP %s has failed over to node %s", m.address, m.to.String())
+	p := problemKinds.New(kindFailover, m.address, text, "node "+m.from.String()+" "+cause, m.from.String())
+	p.Since = m.at.UTC().Truncate(time.Millisecond)
+	return p
+}
+
+// addTo records the failovers that no sender has recorded. They are problems that end as they start.
+func (w *failoverWatch) addTo(l ledger, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, p := range w.failovers {
+		isRecorded := l[id].Updated >= p.Since.Add(-failoverTolerance).UnixMilli()
+		if !isRecorded && l.open(p, now) {
+			l.end(id, p.Since, now)
+		}
+	}
+}
