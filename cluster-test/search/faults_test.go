@@ -24,6 +24,7 @@ const (
 	resolveNames
 	reachSearch // see minor_test.go
 	reachReports
+	passCheck // see localcheck_test.go
 
 	reachMinor = reachSearch | reachReports
 	serve      = reachClients | reachBackends | accept
@@ -57,7 +58,7 @@ func dependencies() map[string]dependency {
 	}
 	nameServer := link(resolveNames, fixed(simhost.Traffic, "", 53))
 	nameServer.suits = hasDiscovery
-	hook := dependency{provides: runHook, calls: fixed(simhost.RunHook, "", 0), err: errors.New("exit status 1"), delay: slowHookDelay}
+	hook := dependency{provides: runHook, calls: hookCalls, err: errors.New("exit status 1"), delay: slowHookDelay}
 	return map[string]dependency{
 		"network":         link(reachClients|reachBackends|reachMinor|reachPeers|runHook, allLinks),
 		"clients":         link(reachClients, clientLinks),
@@ -73,14 +74,19 @@ func dependencies() map[string]dependency {
 		"dns":             nameServer,
 		"disk":            {provides: store, calls: diskCalls, err: syscall.ENOSPC, delay: 300 * time.Millisecond},
 		"hook":            only("entry", "cloud", hook),
+		"local-check":     localCheckDependency(),
 		// weir keeps a reserve of descriptors for everything but new clients.
 		"descriptors": {provides: accept, calls: fixed(simhost.Accept, "", 80), err: syscall.EMFILE},
 	}
 }
 
 // allLinks includes the hook, which calls the provider over the network.
-func allLinks(*run, *node, []*node) []simhost.Fault {
-	return []simhost.Fault{{Calls: simhost.Traffic}, {Calls: simhost.RunHook}}
+func allLinks(r *run, n *node, _ []*node) []simhost.Fault {
+	return append(hookCalls(r, n, nil), simhost.Fault{Calls: simhost.Traffic})
+}
+
+func hookCalls(_ *run, n *node, _ []*node) []simhost.Fault {
+	return []simhost.Fault{{Calls: simhost.RunHook, Path: n.CloudHook()}}
 }
 
 // clientLinks returns the way to the gateway. With two networks, that is the whole interface of the virtual IPs.
@@ -185,6 +191,7 @@ func (r *run) prepareFault(args []string) *plan {
 	case f.mode == "erring" && f.name != "dns":
 	case f.provides == reachPeers && len(r.nodes) == 1:
 	case len(r.faults) >= maxFaults:
+	case r.mixesCheckWithOutage(f):
 	default:
 		f.nodes = r.resolve(args[2])
 	}

@@ -102,6 +102,12 @@ func otherFocuses() []focus {
 			dependencies: words("backends backends app-backends search-backend reports-backend inner-network descriptors disk raft-port clients"),
 			plots:        failoverPlots(),
 		},
+		{ // local checks
+			settings:     map[string]choices{"checks": words("on")},
+			operations:   words("break break break drain stop restart reload"),
+			dependencies: words("local-check local-check local-check local-check peers disk"),
+			plots:        localCheckPlots(),
+		},
 		{ // cookies
 			settings:     map[string]choices{"sticky": words("cookie")},
 			operations:   words("rotate-sticky-key rotate-sticky-key rotate-gossip-key restart stop break grow"),

@@ -61,6 +61,7 @@ func (r *run) checkClients() {
 		r.checkAddress(address)
 	}
 	r.checkReadinessAgrees()
+	r.checkFailingNodesLeave()
 	r.checkOccupiedSlots()
 	r.checkDownloads()
 	r.checkUploads()

@@ -169,7 +169,7 @@ func (p *promises) faultAdded(f *fault) {
 	switch {
 	case f.provides&vote != 0:
 		p.nodesChanged(f.nodes...)
-	case f.provides&(serve|reachMinor) != 0 && (!isShared || f.provides == accept): // only a node with clients notices that it cannot accept
+	case f.provides&(serve|reachMinor|passCheck) != 0 && (!isShared || f.provides == accept): // only a node with clients notices that it cannot accept
 		p.nodesChanged()
 	default:
 		p.noteChange()

@@ -185,6 +185,7 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	n.EnablePowerCuts()
 	r.Must(os.Mkdir(n.Path("cache"), 0o700))
 	n.MainConf = "locality " + locality + ";"
+	r.addLocalCheck(n)
 	if r.settings.is("downloads", "on") {
 		n.ShutdownTimeout = shortDownloadTime.String()
 	}
@@ -211,7 +212,7 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 		n.ClusterLines += "address " + address + ";"
 	}
 	if r.entry == "cloud" {
-		n.Inject(simhost.Fault{Calls: simhost.RunHook, Delay: hookTime})
+		n.Inject(simhost.Fault{Calls: simhost.RunHook, Path: n.CloudHook(), Delay: hookTime})
 	}
 	if r.entry == "dns" {
 		n.ClusterLines = fmt.Sprintf("dns 0.0.0.0:%s zone=%s;", dnsZonePort, dnsZone)
