@@ -30,6 +30,7 @@ func processOperations() []*operation {
 			local:          true,
 			needsProcesses: true,
 		},
+		{name: "local-check", covers: []string{"local check"}, prepare: prepareLocalCheck, since: unreleased, local: true, needsProcesses: true},
 		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, likeRestart: true, permanent: true},
 		{
 			name:           "upgrade",
@@ -120,6 +121,19 @@ func prepareNotifyTest(c *cluster, _ *node) change {
 		return via.weir("notify", "test")
 	}
 	return change{run: test, observe: fileState(file), before: "not written", after: "written"}
+}
+
+// prepareLocalCheck adds a check that writes a file to the node's own file.
+func prepareLocalCheck(c *cluster, _ *node) change {
+	file := c.unique("checked")
+	add := func(via *node) result {
+		line := `local_check /bin/sh -c "echo >>` + via.Path(file) + `";` + "\n"
+		if text, _ := os.ReadFile(via.Path("weir.conf")); strings.Contains(string(text), line) { // an earlier attempt has added it
+			line = ""
+		}
+		return via.editAndRun(line, "-s", "reload")
+	}
+	return change{run: add, observe: fileState(file), before: "not written", after: "written"}
 }
 
 // prepareReopen rotates the error log.
