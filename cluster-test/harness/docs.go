@@ -135,7 +135,7 @@ func LoadConfig(text string) (*config.Config, error) {
 			text += "http { server { listen 80; } }\n"
 		}
 	case strings.Contains(text, "stream {"):
-	case strings.HasPrefix(text, "notify "):
+	case regexp.MustCompile(`(?m)^(notify|local_check) `).MatchString(text) && !strings.Contains(text, "http {"):
 		text += "http { server { listen 80; } }\n"
 	case !strings.Contains(text, "http {"):
 		text = "events {}\nhttp {\n" + text + "\n}\n"
