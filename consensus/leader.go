@@ -283,6 +283,7 @@ func (c *Consensus) adjustVoters(ctx context.Context, i *raftInstance, servers m
 		n.HasSuccessor = departure.HasSuccessor
 		n.Leaving = n.Leaving || n.Stopped
 	}
+	c.postponeRemovalFromPair(nodes)
 	step := i.confirmedMembershipStep(ctx, nodes, servers)
 	if step.Kind == stepNone {
 		if id := c.nextObsoleteMember(i.fsm.state()); id != "" && !servers[id].voter {
