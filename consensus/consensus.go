@@ -326,9 +326,20 @@ func (c *Consensus) State() *state.State { return c.appliedState.latest() }
 // WaitIndex waits until a state with at least the given index has been passed to Options.OnStateChange. It returns ctx.Err()
 // or errClosed on failure.
 func (c *Consensus) WaitIndex(ctx context.Context, index uint64) error {
+	return c.waitForState(ctx, func() bool { return c.appliedState.lastPublishedIndex() >= index })
+}
+
+// waitLeaderIndex is WaitIndex for an index that the leader has reported. A superseded state does not count, because its index is
+// one of another log.
+func (c *Consensus) waitLeaderIndex(ctx context.Context, index uint64) error {
+	return c.waitForState(ctx, func() bool { return !c.HasSupersededState() && c.appliedState.lastPublishedIndex() >= index })
+}
+
+// waitForState waits until isReached holds, and checks that whenever a state is published.
+func (c *Consensus) waitForState(ctx context.Context, isReached func() bool) error {
 	for {
 		changed := c.appliedState.statePublished.wait()
-		if c.appliedState.lastPublishedIndex() >= index {
+		if isReached() {
 			return nil
 		}
 		select {

@@ -65,11 +65,21 @@ func (c *Consensus) HasSupersededState() bool {
 	return own.ID != "" && own.Epoch < c.latestEpoch().Number
 }
 
+// MissedEpoch returns the last epoch with which another node's recovery has superseded the state of this process, or 0.
+func (c *Consensus) MissedEpoch() uint32 { return c.fence.missed.Load() }
+
+func (c *Consensus) noteMissedEpoch() {
+	if latest := c.latestEpoch(); c.HasSupersededState() && latest.RecoveredBy != c.opts.ID {
+		c.fence.missed.Store(latest.Number)
+	}
+}
+
 // raiseLatestEpoch records e, and stops Raft, if e is the highest epoch so far.
 func (c *Consensus) raiseLatestEpoch(e logEpoch) {
 	c.fence.mu.Lock()
 	if e.Number > c.latestEpoch().Number {
 		c.fence.latest.Store(&e)
+		c.noteMissedEpoch()
 	}
 	c.fence.mu.Unlock()
 	c.restartIfEpochEnded()
@@ -96,6 +106,7 @@ func (c *Consensus) loadEpoch() {
 	} else {
 		c.fence.current.Store(&saved)
 		c.fence.latest.Store(&saved)
+		c.noteMissedEpoch()
 	}
 	if pending, err := c.opts.pendingRecoveryEpoch(); err == nil { // recoverLog reports an error
 		c.raiseLatestEpoch(logEpoch{ClusterID: c.State().Cluster().ID, Number: pending, RecoveredBy: c.opts.ID})

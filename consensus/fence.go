@@ -33,6 +33,8 @@ type epochFence struct {
 	changeMu        task.SlowMutex // serializes Recover and enterLatestEpoch
 	current, latest atomic.Pointer[logEpoch]
 	entered         eventNotifier // notified when current changes
+	missed          atomic.Uint32 // see MissedEpoch
+	followed        atomic.Uint32 // the epoch in which this node last was caught up with the leader
 
 	mu      sync.Mutex
 	reports map[state.NodeID]epochReport

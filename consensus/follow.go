@@ -26,7 +26,7 @@ const congestionTimeoutFactor = 5
 // FollowsLog reports whether this node has the cluster's current state and can propose changes. A node that has just started is
 // assumed to, unless Raft has failed.
 func (c *Consensus) FollowsLog() bool {
-	if c.hasStopped() || c.HasSupersededState() {
+	if c.hasStopped() || c.HasSupersededState() || c.fence.followed.Load() < c.MissedEpoch() {
 		return false
 	}
 	since := cmp.Or(c.lastExcused.Load(), c.lastFollowed.Load())
@@ -76,12 +76,14 @@ func (c *Consensus) checkFollowingLoop() {
 	for c.ctx.Err() == nil {
 		changed := c.engineOrLeaderChanged.wait()
 		leader, _ := c.Leader()
+		epoch := c.currentEpoch().Number
 		if !c.isCaughtUpWithLeader() {
 			c.excuseIfCongested()
 			c.waitForLeaderChange(c.ctx, changed, c.opts.Timeouts.Heartbeat/2)
 			continue
 		}
 		c.markFollowing()
+		c.fence.followed.Store(epoch)
 		c.waitWhileLeaderIs(leader, time.After(followCheckInterval*c.followUnit()))
 	}
 }
@@ -114,5 +116,5 @@ func (c *Consensus) isCaughtUpWithLeader() bool {
 	if r.Code == codeRefused { // the leader runs an older version, which responds but does not know the request
 		return true
 	}
-	return err == nil && c.WaitIndex(ctx, r.Index) == nil
+	return err == nil && c.waitLeaderIndex(ctx, r.Index) == nil
 }

@@ -150,7 +150,7 @@ func (c *Consensus) ProposeWithLeaderTimeout(ctx context.Context, cmd state.Comm
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeouts.Write)
 	defer cancel()
 	// The command is already committed, so it succeeds even if this node does not apply it in time.
-	_ = c.WaitIndex(ctx, r.Result.Index)
+	_ = c.waitLeaderIndex(ctx, r.Result.Index)
 	return *r.Result, nil
 }
 
@@ -161,7 +161,7 @@ func (c *Consensus) Read(ctx context.Context) (*state.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.WaitIndex(ctx, r.Index); err != nil {
+	if err := c.waitLeaderIndex(ctx, r.Index); err != nil {
 		return nil, err
 	}
 	return c.State(), nil

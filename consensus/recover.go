@@ -30,7 +30,7 @@ type recoveryRecord struct {
 
 func (o *Options) recoveryPath() string { return filepath.Join(o.Dir, recoveryFile) }
 
-// Recover restores a permanently lost quorum by making this node the only voter, with its current data. The operator
+// Recover restores a lost quorum by making this node the only voter, with its current data. The operator
 // must supply the cluster ID. Surviving nodes quarantine their logs and rejoin as new members, so entries that only
 // they had are lost. That includes what they commit until they learn of the recovery. Recover returns once the request
 // is on disk. It refuses if this node or one that it reaches has a leader, unless another node was recovered separately.

@@ -62,7 +62,7 @@ func (c *Cluster) localImpairments() (lacks capability.Set) {
 	if !raft.FollowsLog() {
 		lacks |= capability.FollowsLog
 	}
-	if c.versionState() == VersionMissing {
+	if c.versionState() == VersionMissing || (c.startupResources.hasSharedConfig && c.isRejoining()) {
 		lacks |= capability.RunsCurrentVersion
 	}
 	return lacks

@@ -84,6 +84,7 @@ type Cluster struct {
 
 	portsOpenedAt           atomic.Pointer[time.Time] // nil until ReportPortsListen
 	sharesLoadSince         atomic.Uint64             // see gossip.NodeMeta
+	rejoinedEpoch           atomic.Uint32             // see isRejoining
 	gossipStopped           atomic.Bool               // the node was removed from the cluster, or ReportEmptyMemberList was called
 	keepsServing            atomic.Bool               // see CloseWhileServing
 	admissionRecheckPending atomic.Bool               // a check for connected nodes that are no longer admitted is already scheduled

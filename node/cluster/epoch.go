@@ -21,3 +21,17 @@ func (c *Cluster) hasSupersededState() bool {
 	raft := c.Raft()
 	return raft != nil && raft.HasSupersededState()
 }
+
+// isRejoining reports whether this node has missed a forced recovery, and has yet to serve the state and the configuration that followed.
+func (c *Cluster) isRejoining() bool {
+	raft := c.Raft()
+	missed := raft.MissedEpoch()
+	if missed <= c.rejoinedEpoch.Load() {
+		return false
+	}
+	if !raft.FollowsLog() || c.versionState() != VersionCommitted {
+		return true
+	}
+	c.rejoinedEpoch.Store(missed)
+	return false
+}

@@ -103,6 +103,10 @@ func (c *Cluster) clusterFacts() readiness.ClusterFacts {
 	facts.Isolated = c.Gossip().Isolated()
 	facts.SettleTime = c.GiveUpTrafficDelay()
 	followTimeout := c.Raft().FollowTimeout()
+	if c.isRejoining() { // the others are known to be ahead
+		facts.SettleTime = 0
+		followTimeout = 0
+	}
 	for _, m := range c.Members() {
 		if m.ID == string(c.SelfID()) || !m.Alive {
 			continue

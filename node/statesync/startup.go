@@ -187,7 +187,11 @@ func (f *Syncer) awaitRaftCatchUp(summary syncRoundSummary, timeout time.Duratio
 	}
 	ctx, cancel := context.WithTimeout(f.cluster.Context(), timeout)
 	defer cancel()
-	if _, err := raft.Read(ctx); err != nil && f.cluster.Context().Err() == nil {
+	_, err := raft.Read(ctx)
+	for err != nil && raft.HasSupersededState() && tick.Sleep(ctx, syncRetryInterval) { // the leader responds only once this node has rejoined
+		_, err = raft.Read(ctx)
+	}
+	if err != nil && f.cluster.Context().Err() == nil {
 		if noQuorum, ok := errors.AsType[*consensus.NoQuorumError](err); ok {
 			err = noQuorum.Err // unwrap NoQuorumError, whose message is about a failed write and would mislead here
 		}
