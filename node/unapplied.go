@@ -62,11 +62,16 @@ func (n *Node) recordUnappliedChanges(loaded loadedConfig) {
 		}
 		n.logger.logf(errorlog.Warn, "%s", restartReason)
 	}
+	sourceReason := loaded.notReloaded
+	if advice := n.cluster.PairRecoveryAdvice(); advice != "" && sourceReason != "" {
+		sourceReason += "; the cluster has no quorum; " + advice
+		n.logger.logf(errorlog.Warn, "%s", sourceReason)
+	}
 	u := &n.unapplied
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.restartReason = restartReason
-	u.sourceReason = loaded.notReloaded
+	u.sourceReason = sourceReason
 }
 
 // directivesAwaitingRestart returns the directives whose values in cfg differ from those in effect.

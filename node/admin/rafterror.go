@@ -57,6 +57,9 @@ func (env *Env) noQuorumError(ctx context.Context, quorumErr *consensus.NoQuorum
 		cause += "; " + impaired
 	}
 	e.Text = cause + "; " + consequence + "; client traffic is still served"
+	if advice := env.Cluster.PairRecoveryAdvice(); advice != "" {
+		e.Text += "; " + advice
+	}
 	return e
 }
 

@@ -26,6 +26,7 @@ type nodeHealthSnapshot struct {
 	isShortOfCPU     bool
 	diskSpaceWarning string
 	epochMismatch    string
+	recoveryAdvice   string
 	hasLostRaftLog   bool
 	lacksVersion     bool // see statesync.Syncer.AwaitsFirstVersion
 	taskFailures     []task.Failure
@@ -180,7 +181,8 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 		if impaired := admin.DescribeVotersWithoutStorage(o.members); impaired != "" {
 			cause += "; " + impaired
 		}
-		o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
+		f := o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
+		f.Action = cmp.Or(o.recoveryAdvice, f.Action)
 	}
 	for _, m := range o.members {
 		name := m.String()

@@ -32,7 +32,7 @@ func clusterSubcommands() []subcommand {
 		{"transfer", "", "Transfer leadership to another node", 0, 0, []string{"--request", "--reason"}, transferLeadership},
 		{"leave", "", "Remove this node from the cluster permanently", 0, 0, optionsForWritesWithReason(), leaveCluster},
 		{"remove", "NODE", "Remove a node permanently, by name or ID", 1, 1, optionsForWritesWithReason(), removeClusterNode},
-		{"recover", "", "Restore the quorum after the permanent loss of a majority", 0, 0, []string{"--cluster-id", "--reason"}, recoverCluster},
+		{"recover", "", "Restore the quorum without the nodes that are off or lost", 0, 0, []string{"--cluster-id", "--reason"}, recoverCluster},
 		{"keys", "rotate [RING]...", "Rotate the sticky, ticket or gossip keys, or the cluster secret", 1, 5, optionsForWritesWithReason(), rotateClusterKeys},
 	}
 }
@@ -267,9 +267,12 @@ func recoverCluster(ctx context.Context, e *commandInvocation) error {
 		if s.Cluster.Quorum {
 			return fmt.Errorf("nothing to recover: the cluster has a quorum, and %s is the leader", s.Cluster.Leader)
 		}
+		condition := "a majority of the voters is permanently lost"
+		if s.Cluster.Voters+s.Cluster.NonVoters == 2 && len(s.Cluster.Unreachable) == 1 {
+			condition = s.Cluster.Unreachable[0].String() + " is off"
+		}
 		return &usageError{
-			fmt.Sprintf("recovery discards all changes that this node has not received; "+
-				"if a majority of the voters is permanently lost, confirm with --cluster-id %s", s.Cluster.ID),
+			fmt.Sprintf("recovery discards all changes that this node has not received; if %s, confirm with --cluster-id %s", condition, s.Cluster.ID),
 		}
 	}
 	o, err := members.RecoverEndpoint.Send(ctx, e.client, nil, members.RecoverRequest{Cluster: e.opts.clusterID})

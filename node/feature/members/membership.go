@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// RecoverRequest asks a node to form a new quorum after too many nodes are permanently lost.
+// RecoverRequest asks a node to form a new quorum after too many nodes have failed.
 type RecoverRequest struct {
 	Cluster string `json:"cluster"` // the cluster's ID, which the caller must supply so that a recovery is not started by accident
 }

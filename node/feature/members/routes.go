@@ -70,7 +70,7 @@ var (
 		Right:   admin.RightLocal,
 		Action:  "cluster.recover",
 		Mode:    admin.Write,
-		Summary: "Make this node the only voter, after the quorum is permanently lost",
+		Summary: "Make this node the only voter, after the quorum is lost",
 	}
 	KeyRingsEndpoint = admin.Endpoint[admin.None, []KeyRing]{
 		Method:  "GET",
