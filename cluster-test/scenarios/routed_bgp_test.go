@@ -26,7 +26,10 @@ const (
 )
 
 func startBGPCluster(t *testing.T, holdTime time.Duration) *routedCluster {
-	c := newRoutedCluster(t)
+	return newRoutedCluster(t).startWithBGP(holdTime)
+}
+
+func (c *routedCluster) startWithBGP(holdTime time.Duration) *routedCluster {
 	for i, n := range c.Nodes {
 		n.MainConf += fmt.Sprintf("bgp { local_as %d; hold_time %v; announce %s; neighbor %s as=%d; }\n",
 			uint32(nodeAS), holdTime, routedAddr, gatewayOf(i+1), harness.RouterAS)
@@ -154,6 +157,45 @@ func TestBGPRouteStays(t *testing.T) {
 	if err == nil || !strings.Contains(string(out), "--force") {
 		t.Errorf("drain of the last node: %v: %s", err, out)
 	}
+}
+
+// TestBGPPairKeepsRouteOfSurvivor checks the row of BGP in docs/guides/two-nodes.md, and the return of a voter that was frozen.
+func TestBGPPairKeepsRouteOfSurvivor(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	c := newRoutedCluster(t)
+	c.Nodes = c.Nodes[:2]
+	c.startWithBGP(routerHoldTime)
+	recoverWithout := func(voter *harness.Node) (survivor *harness.Node) {
+		t.Helper()
+		survivor = c.others(voter)[0]
+		c.awaitRoute(survivor)
+		c.awaitTraffic(survivor)
+		c.AwaitProblem(monitor.KindNoQuorum, "", survivor)
+		status, err := survivor.Client().Status(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		survivor.CLI("cluster", "recover", "--cluster-id", status.Cluster.ID)
+		return survivor
+	}
+	first := c.Leader()
+	first.Kill()
+	second := recoverWithout(first)
+	first.Start()
+	c.AwaitHealthy()
+
+	first.Kill() // it has no vote now
+	c.awaitRoute(second)
+	first.Start()
+	c.AwaitHealthy()
+
+	second.Freeze()
+	recoverWithout(second)
+	second.Thaw()
+	c.AwaitHealthy()
+	c.awaitRoute(c.Nodes...)
+	c.awaitTraffic(c.Nodes...)
 }
 
 // TestBGPSessionOptions checks every kind of session with BIRD, on a standalone node.

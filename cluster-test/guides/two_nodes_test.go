@@ -1,0 +1,63 @@
+package guides
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/internal/testing/program"
+)
+
+// TestProductionPairSurvivesLossOfVoter executes docs/guides/two-nodes.md on two machines with the weir package.
+func TestProductionPairSurvivesLossOfVoter(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	const guide, site = "docs/guides/two-nodes.md", "http://192.168.33.20/webapp/"
+	f := startTwoMachines(t)
+	f.RunSection(guide, "## Set up a pair")
+	f.RunSection("docs/guides/high-availability.md", "## Apply a configuration")
+	f.awaitSite(site)
+
+	voter := f.Machines["lb1"]
+	voter.PowerOff()
+	f.awaitSite(site)
+	f.RunSection(guide, "## Accept changes without the voter")
+
+	voter.PowerOn()
+	f.RunSection(guide, "## Bring the other node back")
+	voter.Run(`weir upstream list app | grep "192.168.33.11:8080 .* down"`)
+	f.awaitSite("http://192.168.33.21/webapp/")
+}
+
+// startTwoMachines sets up the starting point of docs/guides/two-nodes.md, with the backends.
+func startTwoMachines(t *testing.T) *docRunner {
+	t.Helper()
+	net := network.New(t, "192.168.33.0/24")
+	net.Host("gateway", "192.168.33.1")
+	harness.StartGuideBackends(t, net)
+	deb := harness.DebianPackage(t)
+	f := newDocRunner(t, "lb1", "lb2")
+	f.client = net.Host("client", "192.168.33.30")
+	f.Adapt = func(machine, text string) string {
+		if strings.HasPrefix(text, "sudo weir upstream down") { // the page shows its error
+			text = "exec 2>&1\n" + text
+		}
+		text = strings.ReplaceAll(text, "config apply", "config apply --now")
+		return regexp.MustCompile(`--cluster-id [0-9a-f]+`).ReplaceAllStringFunc(text, func(string) string {
+			return "--cluster-id " + f.clusterID(machine)
+		})
+	}
+	var starting sync.WaitGroup
+	for i, name := range f.Nodes {
+		m := net.Machine(name, fmt.Sprint("192.168.33.", 21+i), filepath.Dir(deb))
+		f.Machines[name] = m
+		starting.Go(func() { m.Run("ip route add default via 192.168.33.1; " + installCommand(deb)) })
+	}
+	starting.Wait()
+	return f
+}
