@@ -36,6 +36,7 @@ type clusterAPI interface {
 	NodeName(id string) string
 	NodeProblems(ids []string) map[string]string
 	NumAliveNodes() int
+	PairRecoveryAdvice() string
 	Readiness() *readiness.Owner
 	SelfCapabilities() capability.Set
 	SelfID() state.NodeID

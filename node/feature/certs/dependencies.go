@@ -12,6 +12,7 @@ import (
 
 // clusterAPI is the part of cluster.Cluster that the feature uses.
 type clusterAPI interface {
+	PairRecoveryAdvice() string
 	RunsCommittedConfig() bool
 	SelfCapabilities() capability.Set
 	Store() *store.Store

@@ -109,7 +109,7 @@ func (svc *Service) deleteCertificate(ctx context.Context, w admin.WriteOptions,
 
 // errUncommittedConfig refuses to conclude anything from a canary, fallback or outdated configuration.
 func (svc *Service) errUncommittedConfig(problem string) error {
-	if advice := svc.env.Cluster.PairRecoveryAdvice(); advice != "" {
+	if advice := svc.cluster.PairRecoveryAdvice(); advice != "" {
 		return admin.Errorf(admin.Conflict, "%s: node %s has no quorum, so its configuration may be outdated; %s", problem, svc.env.SelfName(), advice)
 	}
 	return admin.Errorf(admin.Conflict, "%s: node %s does not run the cluster's current configuration; use another node, or wait for the rollout",
