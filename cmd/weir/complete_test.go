@@ -43,7 +43,7 @@ func TestCompletion(t *testing.T) {
 	for _, c := range [][2]string{
 		{"|st", "status"},
 		{"|c", "config cache cert cluster completion"},
-		{"help |exp", "explain expect expires"},
+		{"help |exp", "explain expect expect_healthy expires"},
 		{"help |proxy_ssl_ver", "proxy_ssl_verify proxy_ssl_verify_depth"},
 		{"help |upstr", "upstream"},
 		{"help directive |upstr", "upstream"},
