@@ -74,7 +74,7 @@ func TestProductionFromKeepalived(t *testing.T) {
 	users.checkNoLogouts()
 }
 
-// pairHAProxyBackends adds the kinds of sessions that need a preparation to the guide's example. It takes the line that prepares them.
+// pairHAProxyBackends adds the kinds of sessions that need a preparation to the guide's example. It takes the lines that prepare them.
 const pairHAProxyBackends = `
 backend prefix
     cookie JSESSIONID prefix
@@ -105,11 +105,12 @@ func TestProductionFromHAProxy(t *testing.T) {
 	conf += fmt.Sprintf(pairHAProxyBackends, sessions[0].Text)
 	f := startKeepalivedPair(t, "haproxy", "", "cat >>/etc/haproxy/haproxy.cfg <<'EOF'\n"+conf+"EOF")
 	removePrefix := strings.NewReplacer(
-		"http {\n", strings.TrimSuffix(sessions[1].Text, "}\n"),
+		"http {\n", "http {\n"+sessions[1].Text,
 		"proxy_pass http://app;", "proxy_pass http://app; proxy_set_header Cookie $app_cookies;",
 	)
 	f.Adapt = func(_, text string) string { return removePrefix.Replace(text) }
 	users := startUsers(t, f.client, "/", "/prefix", "/source", "/table")
+	f.Machines["lb1"].Run("systemctl reload haproxy") // this empties the stick table, as the handover does for its last requests
 
 	f.RunSection(page, "## Move to weir")
 	f.checkPairRuns("weir")
