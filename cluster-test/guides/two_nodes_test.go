@@ -13,7 +13,8 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 )
 
-// TestProductionPairSurvivesLossOfVoter executes docs/guides/two-nodes.md on two machines with the weir package.
+// TestProductionPairSurvivesLossOfVoter executes docs/guides/two-nodes.md on two machines with the weir package, and then
+// docs/guides/witness.md.
 func TestProductionPairSurvivesLossOfVoter(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
@@ -32,13 +33,25 @@ func TestProductionPairSurvivesLossOfVoter(t *testing.T) {
 	f.RunSection(guide, "## Bring the other node back")
 	voter.Run(`weir upstream list app | grep "192.168.33.11:8080 .* down"`)
 	f.awaitSite("http://192.168.33.21/webapp/")
+
+	f.Nodes = []string{"lb1", "tie"} // the next token is for the witness
+	f.RunSection("docs/guides/witness.md", "## Join the witness")
+	if ports := f.Machines["tie"].Run("ss -Htln"); strings.Contains(ports, ":80 ") {
+		t.Errorf("the witness still listens for clients:\n%s", ports)
+	}
+	f.Machines["lb2"].PowerOff() // it has been the only voter
+	f.awaitSite(site)
+	f.retry("lb1", "weir upstream up app 192.168.33.11:8080")
 }
 
-// startTwoMachines sets up the starting point of docs/guides/two-nodes.md, with the backends.
+// startTwoMachines sets up the starting point of docs/guides/two-nodes.md, with the backends. A third machine is in another subnet.
 func startTwoMachines(t *testing.T) *docRunner {
 	t.Helper()
 	net := network.New(t, "192.168.33.0/24")
-	net.Host("gateway", "192.168.33.1")
+	remote := network.New(t, "198.51.100.0/24")
+	gateway := net.Host("gateway", "192.168.33.1")
+	remote.Connect(gateway, "eth1", "198.51.100.1")
+	gateway.Forward()
 	harness.StartGuideBackends(t, net)
 	deb := harness.DebianPackage(t)
 	f := newDocRunner(t, "lb1", "lb2")
@@ -58,6 +71,9 @@ func startTwoMachines(t *testing.T) *docRunner {
 		f.Machines[name] = m
 		starting.Go(func() { m.Run("ip route add default via 192.168.33.1; " + installCommand(deb)) })
 	}
+	third := remote.Machine("tie", "198.51.100.7", filepath.Dir(deb))
+	f.Machines["tie"] = third
+	third.Run("ip route add default via 198.51.100.1; " + installCommand(deb))
 	starting.Wait()
 	return f
 }

@@ -42,13 +42,19 @@ func runPairWithWitness(t *testing.T, test func(c *pairWithWitness)) {
 			n.MainConf = "shared_config {}"
 		}
 		c.Start("")
-		c.site = c.pair[0].WriteFile("site.conf", "http { access_log off; "+fmt.Sprintf(witnessSite, c.backends[0].Addr, c.backends[1].Addr)+" }")
+		c.site = c.writeSite("site.conf", "")
 		c.pair[0].MustRun("config", "apply", c.site, "--now")
 		c.witness = c.AddNode()
 		c.joinAsWitness(c.witness)
 		c.awaitVoters(3)
 		test(c)
 	})
+}
+
+// writeSite returns the path of a file with witnessSite and further directives.
+func (c *pairWithWitness) writeSite(name, directives string) string {
+	site := fmt.Sprintf(witnessSite, c.backends[0].Addr, c.backends[1].Addr)
+	return c.pair[0].WriteFile(name, "http { access_log off; "+directives+site+" }")
 }
 
 // joinAsWitness joins a machine that has a site of its own.
@@ -204,7 +210,7 @@ func TestLostWitnessDelaysNoCommand(t *testing.T) {
 			n.AwaitStartup()
 		}
 		n := c.Leader()
-		changed := n.WriteFile("changed.conf", "http { access_log off; server_tokens off; "+fmt.Sprintf(witnessSite, c.backends[0].Addr, c.backends[1].Addr)+" }")
+		changed := c.writeSite("changed.conf", "server_tokens off;")
 		for _, command := range [][]string{
 			{"config", "apply", changed},
 			{"upstream", "drain", "app", c.backends[0].Addr, "--until-idle", "5s", "--timeout", "1m"},
