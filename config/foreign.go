@@ -29,7 +29,7 @@ func (c *Config) reportForeignFiles() {
 			Msg:  "found a configuration of " + program + " instead of nginx syntax",
 			File: f.Name,
 			Line: line,
-			Hint: `run "weir help migrating-from-` + ascii.ToLower(program) + `" to see how to translate it`,
+			Hint: `run "weir help guides/migrating-from-` + ascii.ToLower(program) + `" to see how to translate it`,
 		})
 	}
 }

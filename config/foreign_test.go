@@ -28,7 +28,7 @@ func TestForeignFileNamesMigrationGuide(t *testing.T) {
 				name = "old.cfg"
 			}
 			want := "found a configuration of " + program + " instead of nginx syntax in " + filepath.Join(dir, name) +
-				`:2 (run "weir help migrating-from-` + strings.ToLower(program) + `" to see how to translate it)`
+				`:2 (run "weir help guides/migrating-from-` + strings.ToLower(program) + `" to see how to translate it)`
 			if _, err := Load(Options{File: filepath.Join(dir, "weir.conf")}); err == nil || err.Error() != want {
 				t.Errorf("%q: got %v, want %s", files, err, want)
 			}
