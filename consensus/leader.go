@@ -278,12 +278,13 @@ func (c *Consensus) adjustVoters(ctx context.Context, i *raftInstance, servers m
 	for at := range nodes {
 		n := &nodes[at]
 		n.Locality = c.opts.Locality(n.ID)
+		n.Witness = c.opts.IsWitness(n.ID)
 		departure := c.opts.Departure(n.ID)
 		n.Stopped = departure.Stopped
 		n.HasSuccessor = departure.HasSuccessor
 		n.Leaving = n.Leaving || n.Stopped
 	}
-	c.postponeRemovalFromPair(nodes)
+	postponeRemovalFromPair(nodes)
 	step := i.confirmedMembershipStep(ctx, nodes, servers)
 	if step.Kind == stepNone {
 		if id := c.nextObsoleteMember(i.fsm.state()); id != "" && !servers[id].voter {

@@ -7,8 +7,8 @@ import "time"
 const pairRemovalDelay = 7 * 24 * time.Hour
 
 // postponeRemovalFromPair keeps a node of a pair, which may have a witness, from counting as lost before pairRemovalDelay.
-func (c *Consensus) postponeRemovalFromPair(nodes []raftServerHealth) {
-	isInPair := func(n *raftServerHealth) bool { return !n.HasSuccessor && !c.opts.IsWitness(n.ID) }
+func postponeRemovalFromPair(nodes []raftServerHealth) {
+	isInPair := func(n *raftServerHealth) bool { return !n.HasSuccessor && !n.Witness }
 	if countNodes(nodes, isInPair) != 2 {
 		return
 	}

@@ -33,6 +33,7 @@ type raftServerHealth struct {
 	Stopped      bool   // it is Leaving because it was shut down, and not for an upgrade
 	HasSuccessor bool   // it is gone, and a newer node has taken its place
 	Locality     string // empty if unknown
+	Witness      bool
 }
 
 // isRecentlyAlive reports whether the node is alive, or may only be restarting.
@@ -95,6 +96,9 @@ func nextMembershipStep(nodes []raftServerHealth) membershipStep {
 	want := targetVoters(nodes)
 	if alive <= voters/2 {
 		return membershipStep{} // take no step: a membership change cannot commit without a quorum
+	}
+	if want == 1 { // a witness must not become the only voter
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(n raftServerHealth) bool { return n.Witness && n.isCandidate() })
 	}
 	var step membershipStep
 	if stable < want {

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 )
 
-// parseNodes parses one word per node: L (leader), V (voter) or N (non-voter), in lower case if leaving, then how long
-// it has been alive, or dead if negative, and optionally @ and its locality. The IDs are a, b, c, ...
+// parseNodes parses one word per node: L (leader), V (voter), N (non-voter) or W (non-voting witness), in lower case if leaving,
+// then how long it has been alive, or dead if negative, and optionally @ and its locality. The IDs are a, b, c, ...
 func parseNodes(t *testing.T, text string) (nodes []raftServerHealth) {
 	t.Helper()
 	for i, word := range strings.Fields(text) {
@@ -21,8 +21,8 @@ func parseNodes(t *testing.T, text string) (nodes []raftServerHealth) {
 		}
 		kind := strings.ToUpper(word[:1])
 		nodes = append(nodes, raftServerHealth{
-			ID: state.NodeID(rune('a' + i)), Voter: kind != "N", Leader: kind == "L", Alive: d >= 0, TimeSinceAliveChanged: d.Abs(), Leaving: kind != word[:1],
-			Locality: locality,
+			ID: state.NodeID(rune('a' + i)), Voter: kind == "L" || kind == "V", Leader: kind == "L", Alive: d >= 0, TimeSinceAliveChanged: d.Abs(),
+			Leaving: kind != word[:1], Locality: locality, Witness: kind == "W",
 		})
 	}
 	return nodes
@@ -34,6 +34,9 @@ func TestNextVoterStep(t *testing.T) {
 	for _, c := range []struct{ what, nodes, want string }{
 		{"alone", "L1h", "nothing"},
 		{"two nodes need one voter", "L1h N1h", "nothing"},
+		{"leaving voter of a pair is replaced", "l1h N1h", "promote b"},
+		{"witness does not become the only voter", "l1h W1h", "nothing"},
+		{"witness becomes one of three voters", "L1h V1h W1h", "promote c"},
 		{"three nodes are all promoted", "L1h N1h N1h", "promote b"},
 		{"the last of three is promoted", "L1h V1h N10s", "promote c"},
 		{"new node is promoted if the others are a majority", "L1h V1h N0s", "promote c"},
@@ -133,5 +136,22 @@ func TestHealthOfNewlyAddedServer(t *testing.T) {
 	want := []raftServerHealth{{ID: "a", Voter: true, Leader: true, Alive: true, TimeSinceAliveChanged: time.Hour}, {ID: "b"}}
 	if !slices.Equal(got, want) || nextMembershipStep(got).Kind != stepNone {
 		t.Errorf("%+v", got)
+	}
+}
+
+func TestNodeOfPairIsKeptForAWeek(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]membershipStepKind{
+		"L1h N-100h":          stepNone,
+		"L1h N-100h W1h":      stepNone,
+		"L1h N-168h W1h":      stepRemove,
+		"L1h N1h W-24h":       stepRemove,
+		"L1h N-100h N-1h W1h": stepRemove,
+	} {
+		nodes := parseNodes(t, text)
+		postponeRemovalFromPair(nodes)
+		if got := nextMembershipStep(nodes).Kind; got != want {
+			t.Errorf("%s: step %d, want %d", text, got, want)
+		}
 	}
 }

@@ -49,7 +49,8 @@ type Join struct {
 	token      *Token
 	mustRedeem bool                 // Apply uses the single-use token
 	seeds      []config.JoinAddress // the last one that knew a leader comes first
-	wasRemoved bool                 // the data directory is that of a removed node
+	isWitness  bool
+	wasRemoved bool // the data directory is that of a removed node
 }
 
 // PrepareJoin prepares the changes that make this node a member of t's cluster; o selects the configuration file to edit. It
@@ -63,7 +64,7 @@ func PrepareJoin(ctx context.Context, o config.Options, t *Token, node NodeOptio
 	if len(c.Allow) > 0 && !slices.ContainsFunc(c.Allow, func(n netip.Prefix) bool { return n.Contains(p.Listen.Addr()) }) {
 		return nil, fmt.Errorf(`the cluster's "allow" directive does not cover this node's address %s`, p.Listen.Addr())
 	}
-	j := &Join{PendingFileChanges: p, token: t}
+	j := &Join{PendingFileChanges: p, token: t, isWitness: node.Witness}
 	j.seeds, err = t.seeds()
 	if err != nil {
 		return nil, err
@@ -135,7 +136,7 @@ func (j *Join) surveyWithSecret(ctx context.Context) (*survey, error) {
 
 // useMemberBlock plans to install the seed's shared_config block, unless this node has one.
 func (j *Join) useMemberBlock(seed *survey) error {
-	if j.before.Shared != nil || j.Config.IsWitness() {
+	if j.before.Shared != nil || j.isWitness {
 		return nil
 	}
 	j.MemberBlockUnknown = seed.sharedBlockUnknown && j.addsSharedBlock
