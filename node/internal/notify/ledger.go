@@ -141,7 +141,9 @@ func (l ledger) merge(other ledger, now time.Time) {
 			l[id] = r
 		}
 	}
-	maps.DeleteFunc(l, func(_ string, r record) bool { return r.isClosed() && now.Sub(time.UnixMilli(r.Updated)) > closedLifetime })
+	maps.DeleteFunc(l, func(_ string, r record) bool {
+		return r.isClosed() && now.Sub(time.UnixMilli(r.Updated)) > closedLifetime
+	})
 	l.dropOldestClosed(len(l) - maxRecords)
 }
 
