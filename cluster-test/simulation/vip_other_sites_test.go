@@ -105,3 +105,23 @@ func TestJoiningNodeWithSameSitesKeepsAddressWhenFilesDiverge(t *testing.T) {
 		checkAddressCountStays(c, joiner, 1)
 	})
 }
+
+// Two nodes may serve different sites on purpose, each on its own address.
+func TestNodeWithOtherSitesTakesAddressThatPrefersIt(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		c.ClusterLines = fmt.Sprintf("address %s/24 prefer=n1; address %s/24 prefer=n2;", twoVirtualIPs[0], twoVirtualIPs[1])
+		for i, site := range []string{workingSite, welcomeSite} {
+			c.Nodes[i].MainConf = "shared_config {}"
+			c.Nodes[i].HTTP = site
+			c.Nodes[i].Start()
+		}
+		c.AwaitFormed()
+		for i, n := range c.Nodes {
+			n.Quit()
+			awaitAddressCount(c, c.Nodes[1-i], 2)
+			n.Start()
+			awaitAddressCount(c, n, 1)
+		}
+	})
+}

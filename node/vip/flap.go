@@ -137,13 +137,14 @@ func (a *Agent) updateWaits(view *ClusterView) {
 		return // new claims would make a holder that can only send count as alive again, and delay the failover
 	}
 	hasOtherSites := a.opts.HasOtherSites != nil && a.opts.HasOtherSites()
-	isLastChoice := a.opts.Readiness.Decision().IsLastChoice || hasOtherSites
+	isLastChoice := a.opts.Readiness.Decision().IsLastChoice
 	for _, ip := range a.addresses {
+		servesOtherSites := hasOtherSites && ip.Prefer != a.opts.NodeName
 		hasHolder := ip.isHeld() || ip.isClaimedByOther(view, a.opts.SelfID, func(c VIPClaim) bool { return c.Held })
 		isUnheld := !hasHolder && !isPartitioned && ip.cloud == nil // a hook takes long, and its failure is published
 		isAbandoned := ip.unheld.Update(isUnheld) >= maxUnheldTime
 		isLinkFailing := ip.link.failing.Holds() && ip.link.isExpectedToWork(ip.state.Link)
-		ip.waits = (isLastChoice || isLinkFailing) && !isAbandoned
-		a.updateSubstitute(ip, view, hasOtherSites)
+		ip.waits = (isLastChoice || servesOtherSites || isLinkFailing) && !isAbandoned
+		a.updateSubstitute(ip, view, servesOtherSites)
 	}
 }

@@ -4,7 +4,8 @@ import "slices"
 
 // A node that joins before the first version of the shared configuration serves its own file, which may have only a welcome page.
 // While Options.HasOtherSites says so, it is the last choice for every address, and returns those that it took for lack of another node.
-// It keeps an address that it held before, so that files can be edited one node at a time.
+// It keeps an address that it held before, so that files can be edited one node at a time. An address that prefers it is exempt, because
+// the sites may differ on purpose.
 
 // updateSubstitute records whether this node holds an address only in place of a node with the cluster's sites, and whether one is back.
 func (a *Agent) updateSubstitute(ip *address, view *ClusterView, hasOtherSites bool) {
