@@ -182,6 +182,21 @@ func TestPairWithWitnessSurvivesEitherFailure(t *testing.T) {
 	})
 }
 
+func TestWitnessReportsLossOfBothNodes(t *testing.T) {
+	t.Parallel()
+	runPairWithWitness(t, func(c *pairWithWitness) {
+		c.pair[0].Kill()
+		c.pair[1].Kill()
+		c.Await("the report", func() error {
+			_, status := c.witness.Run("status")
+			if !strings.Contains(status, "reaches no node that serves clients") || strings.Contains(status, "still served") {
+				return errors.New(status)
+			}
+			return nil
+		})
+	})
+}
+
 // Only the witness can win the election, because the other node lacks the last change.
 func TestWitnessPassesNewerLogOn(t *testing.T) {
 	t.Parallel()

@@ -166,6 +166,10 @@ func (o *nodeHealthSnapshot) checkTasks() {
 	}
 }
 
+func (o *nodeHealthSnapshot) isLoneWitness() bool {
+	return o.status.Witness && !slices.ContainsFunc(o.members, func(m admin.Node) bool { return m.Alive && !m.Witness })
+}
+
 func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 	if o.epochMismatch != "" {
 		o.addFinding(kindEpochMismatch, "", "nodes serve different states after a recovery", o.epochMismatch)
@@ -183,6 +187,9 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 		}
 		f := o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
 		f.Action = cmp.Or(o.recoveryAdvice, f.Action)
+		if o.isLoneWitness() {
+			f.Text = "no quorum: the witness reaches no node that serves clients, so the site may be down"
+		}
 	}
 	for _, m := range o.members {
 		name := m.String()
@@ -195,7 +202,11 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 			o.addFinding(KindNodeOutOfSync, name, fmt.Sprintf("out of sync: node %s", name), m.Problem)
 		}
 		if m.IsImpaired() && !m.Draining {
-			o.addFinding(KindNodeImpaired, name, "node "+name+" takes no traffic", "it "+cmp.Or(m.NotReadyReason, m.Capabilities.Lacks(capability.Current)))
+			reason := cmp.Or(m.NotReadyReason, m.Capabilities.Lacks(capability.Current))
+			f := o.addFinding(KindNodeImpaired, name, "node "+name+" takes no traffic", "it "+reason)
+			if reason == capability.FailsLocalCheck.Reason() {
+				f.Action = "repair what the local check tests; the node takes traffic again once the check passes"
+			}
 		}
 		if m.Alive && m.Draining && !m.Self {
 			o.addFinding(KindNodeDraining, name, "node "+name+" is draining", nodeDrainingCause)

@@ -3,6 +3,7 @@ package vip
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/netif"
@@ -330,3 +331,6 @@ func (m *VIPManager) finishAcquire(a *acquisition) string {
 	}
 	return m.addAddress(i)
 }
+
+// IsUsedByOtherHost reports whether the reason why a node cannot hold an address is that another host responds for it.
+func IsUsedByOtherHost(reason string) bool { return strings.HasSuffix(reason, usesIP) }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // The kinds of problems and notices.
@@ -93,7 +94,11 @@ func (ip VirtualIP) problems(node, subject string) (list []admin.Problem) {
 	}
 	if ip.Problem != "" {
 		text := fmt.Sprintf("%s cannot hold virtual IP %s", subject, ip.Address)
-		list = append(list, problemKinds.New(KindCannotHoldVIP, node, text, ip.Problem, ip.Address))
+		p := problemKinds.New(KindCannotHoldVIP, node, text, ip.Problem, ip.Address)
+		if vip.IsUsedByOtherHost(ip.Problem) {
+			p.Action = "find that host: it may run keepalived, or be a node that this one cannot reach; this node takes the address once it is free"
+		}
+		list = append(list, p)
 	}
 	if ip.Hook != nil && ip.Hook.Problem != "" {
 		text := fmt.Sprintf("the hook of virtual IP %s has failed on %s", ip.Address, subject)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weir-lb/weir/node/admin"
@@ -35,6 +36,16 @@ func TestVirtualIPProblems(t *testing.T) {
 		"critical virtual_ip_conflict/c: virtual IP c is assigned to several nodes",
 		"notice virtual_ip_risk/c: virtual IP c",
 	)
+}
+
+func TestAddressOfOtherHostSuggestsKeepalived(t *testing.T) {
+	t.Parallel()
+	for reason, want := range map[string]bool{"host 02:00:00:00:00:01 already uses this IP": true, "no interface": false} {
+		problems := ProblemsOf("lb1", []VirtualIP{{Address: "a", Nodes: make([]admin.NodeName, 1), Problem: reason}}, nil)
+		if len(problems) != 1 || strings.Contains(problems[0].Action, "keepalived") != want {
+			t.Errorf("%s: %+v", reason, problems)
+		}
+	}
 }
 
 func TestLostSessionIsCriticalWithoutAnyRoute(t *testing.T) {
