@@ -220,7 +220,8 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 	for _, text := range c.ConfigDiffs {
 		name, diff, _ := strings.Cut(text, ": ")
 		p := o.addFinding(KindConfigDrift, name, fmt.Sprintf("configuration differs on node %s", name), diff)
-		if o.lacksVersion && !strings.Contains(diff, "in the cluster block") { // a version does not replace that block
+		// Until the first version, other sites keep a node from the virtual IPs. A version does not replace the cluster block.
+		if o.lacksVersion && len(c.VirtualIPs) > 0 && !strings.Contains(diff, "in the cluster block") {
 			p.Action = `the nodes share no configuration yet; run "weir config apply FILE" with the sites that all of them should serve`
 		}
 	}
