@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 const (
@@ -108,6 +109,7 @@ func TestJoiningNodeWithSameSitesKeepsAddressWhenFilesDiverge(t *testing.T) {
 
 // Two nodes may serve different sites on purpose, each on its own address.
 func TestNodeWithOtherSitesTakesAddressThatPrefersIt(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
 		c.ClusterLines = fmt.Sprintf("address %s/24 prefer=n1; address %s/24 prefer=n2;", twoVirtualIPs[0], twoVirtualIPs[1])

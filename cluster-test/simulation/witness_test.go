@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/feature/members"
 )
 
@@ -107,6 +108,7 @@ func (c *pairWithWitness) awaitLeaderOtherThanWitness() *nodetest.Node {
 }
 
 func TestWitnessOnlyVotes(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	runPairWithWitness(t, func(c *pairWithWitness) {
 		c.awaitHealthy()
@@ -183,6 +185,7 @@ func TestPairWithWitnessSurvivesEitherFailure(t *testing.T) {
 }
 
 func TestWitnessReportsLossOfBothNodes(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	runPairWithWitness(t, func(c *pairWithWitness) {
 		c.pair[0].Kill()
@@ -199,6 +202,7 @@ func TestWitnessReportsLossOfBothNodes(t *testing.T) {
 
 // Only the witness can win the election, because the other node lacks the last change.
 func TestWitnessPassesNewerLogOn(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	runPairWithWitness(t, func(c *pairWithWitness) {
 		leader := c.awaitLeaderOtherThanWitness()
@@ -215,6 +219,7 @@ func TestWitnessPassesNewerLogOn(t *testing.T) {
 }
 
 func TestLostWitnessDelaysNoCommand(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	runPairWithWitness(t, func(c *pairWithWitness) {
 		c.witness.Unplug()
@@ -243,6 +248,7 @@ func TestLostWitnessDelaysNoCommand(t *testing.T) {
 }
 
 func TestWitnessNeverKeepsOnlyVote(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	runPairWithWitness(t, func(c *pairWithWitness) {
 		last := c.pair[0]
@@ -274,6 +280,7 @@ func TestWitnessNeverKeepsOnlyVote(t *testing.T) {
 }
 
 func TestWitnessReplacesOnlyWitness(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	runPairWithWitness(t, func(c *pairWithWitness) {
 		isReplaced := func(n *nodetest.Node) bool {
@@ -300,6 +307,7 @@ func TestWitnessReplacesOnlyWitness(t *testing.T) {
 }
 
 func TestReloadCannotAddOrRemoveWitness(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		c.Start("server { listen 80; return 200 site; }")
