@@ -83,11 +83,13 @@ func h2FileRequests() string {
 // awaitLog waits for a message in the error log.
 func (s *site) awaitLog(message string) {
 	s.t.Helper()
-	read := func() string {
-		text, _ := os.ReadFile(filepath.Join(s.dir, "logs", "error.log")) // if it is missing, the wait fails
-		return string(text)
-	}
-	lbtest.Await(s.t, func() bool { return strings.Contains(read(), message) }, func() string { return "no " + message + " in:\n" + read() })
+	isLogged := func() bool { return strings.Contains(s.errorLog(), message) }
+	lbtest.Await(s.t, isLogged, func() string { return "no " + message + " in:\n" + s.errorLog() })
+}
+
+func (s *site) errorLog() string {
+	text, _ := os.ReadFile(filepath.Join(s.dir, "logs", "error.log")) // a missing file is an empty log
+	return string(text)
 }
 
 // checkServesNewClients fetches a file and a backend's page on new connections. An overloaded machine may need several
@@ -103,12 +105,13 @@ func (s *site) checkServesNewClients() {
 		transport http.RoundTripper
 	}{{"https://" + s.secure, h3}, {"http://" + s.plain, &http.Transport{DisableKeepAlives: true}}} {
 		for _, path := range []string{"/files/small", "/"} {
-			var err error
+			var failures []string
 			isServed := func() bool {
-				_, err = harness.GetBody(ctx, &http.Client{Transport: c.transport}, c.origin+path)
+				_, err := harness.GetBody(ctx, &http.Client{Transport: c.transport}, c.origin+path)
+				failures = slices.Compact(append(failures, fmt.Sprint(err)))
 				return err == nil
 			}
-			lbtest.Await(s.t, isServed, func() string { return fmt.Sprint(c.origin, path, ": ", err) })
+			lbtest.Await(s.t, isServed, func() string { return fmt.Sprintf("%s%s: %q\n%s", c.origin, path, failures, s.errorLog()) })
 		}
 	}
 }

@@ -111,7 +111,8 @@ func startSite(t *testing.T, path string, o *overload) *site {
 	}
 	t.Cleanup(func() { s.Stop(syscall.SIGTERM, harness.Timeout) })
 	if err := s.AwaitReady(t.Context(), harness.Timeout, func() error {
-		return errors.Join(harness.ProbeTCP(s.plain), harness.ProbeTCP(s.secure), harness.ProbeTCP(s.h2c))
+		_, err := os.Stat(filepath.Join(s.dir, "pid")) // the ports open earlier, while the startup still needs descriptors
+		return errors.Join(err, harness.ProbeTCP(s.plain), harness.ProbeTCP(s.secure), harness.ProbeTCP(s.h2c))
 	}); err != nil {
 		t.Fatal(err)
 	}
