@@ -231,8 +231,7 @@ func TestBriefCrashOfHolderIsNotified(t *testing.T) {
 			}
 			return nil
 		})
-		in.expect(0)
-		time.Sleep(2 * time.Second)
+		time.Sleep(2 * time.Second) // the failover may be notified before or after the holder returns
 		holder.Start()
 		in.expect(endPeriod, sender+" failover virtual_ip_failover/"+nodetest.VirtualIP+"/"+holder.Name)
 	})
