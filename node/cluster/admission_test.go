@@ -62,7 +62,8 @@ func startPeersWithoutRaft(t *testing.T, network *simhost.Network, secret *trans
 	}
 }
 
-func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret) *Cluster {
+// openFirstNode opens a node with the StartupResources, Log and Tasks that it adds to o.
+func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret, o Options) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
 	const text = "http {} cluster { name shop; node n1; listen 10.0.0.1; join 10.0.0.2 10.0.0.3; expect 3; data data; secret secret; }"
@@ -81,12 +82,10 @@ func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret) *Cluster
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { resources.Close() })
-	c := New(Options{
-		StartupResources: resources,
-		Observer:         idleObserver{},
-		Log:              errorlog.NewFuncLogger(errorlog.Warn, func(errorlog.Level, uint64, string) {}),
-		Tasks:            task.NewSupervisor(func(text string) { t.Error(text) }),
-	})
+	o.StartupResources = resources
+	o.Log = errorlog.NewFuncLogger(errorlog.Warn, func(errorlog.Level, uint64, string) {})
+	o.Tasks = task.NewSupervisor(func(text string) { t.Error(text) })
+	c := New(o)
 	if err := c.Open(); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +111,7 @@ func TestVoterWithoutAdmissionCompetesForVirtualIPsAsMinority(t *testing.T) {
 		secret := transport.NewSecret()
 		var formed atomic.Bool
 		startPeersWithoutRaft(t, network, secret, &formed)
-		c := openFirstNode(t, network.Gateway.NewProcess().Host(), secret)
+		c := openFirstNode(t, network.Gateway.NewProcess().Host(), secret, Options{Observer: idleObserver{}})
 		eventually(t, "the bootstrap", func() bool { return len(c.Raft().Status().Voters) == 3 })
 		formed.Store(true)
 		eventually(t, "a report of the cluster", func() bool { return c.Raft().FoundClusterAddr() != "" })

@@ -251,6 +251,7 @@ func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error
 	if err := c.openConsensus(initial); err != nil {
 		return err
 	}
+	c.applySecrets(c.State()) // applyState may come too late for the first connections
 	if err := c.openGossip(); err != nil {
 		return err
 	}

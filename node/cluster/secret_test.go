@@ -3,10 +3,13 @@ package cluster
 import (
 	"bytes"
 	"fmt"
+	"net/netip"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -90,4 +93,31 @@ func TestSecretGracePeriod(t *testing.T) {
 			t.Errorf("%+v after %v: %s, want %s", step.change, step.later, got, step.want)
 		}
 	}
+}
+
+// slowObserver applies no state until it is released.
+type slowObserver struct {
+	idleObserver
+	released chan struct{}
+}
+
+func (o slowObserver) OnState(*state.State) { <-o.released }
+
+// The new process of an upgrade gives up if its first calls meet another secret.
+func TestFirstCallUsesRotatedSecret(t *testing.T) {
+	t.Parallel()
+	simhost.Test(t, func(t *testing.T) {
+		rotated := transport.NewSecret()
+		l := newTimedLog()
+		l.add(t, &state.CreateKey{Ring: state.ClusterSecretRing, ID: 1, Secret: rotated.Bytes()})
+		l.add(t, &state.ActivateKey{Ring: state.ClusterSecretRing, ID: 1})
+		network := simhost.NewNetwork(t, netip.MustParsePrefix("10.0.0.0/24"))
+		startPeersWithoutRaft(t, network, rotated, new(atomic.Bool))
+		observer := slowObserver{released: make(chan struct{})}
+		defer close(observer.released)
+		c := openFirstNode(t, network.Gateway.NewProcess().Host(), transport.NewSecret(), Options{Observer: observer, InitialState: l.state})
+		if _, err := c.Link().Call(t.Context(), "10.0.0.2:7947", RPCConsensus, nil); err != nil {
+			t.Error(err)
+		}
+	})
 }
