@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
@@ -107,7 +108,7 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 		published := c.appliedState.statePublished.wait()
 		if s := c.State(); s != checked {
 			isNewCluster := s.Cluster() != checked.Cluster() // "weir cluster join" looks it up in the file
-			if isNewCluster || hasNewConfidentialDocument(s, checked) {
+			if isNewCluster || hasNewClusterSecret(s, checked) || hasNewConfidentialDocument(s, checked) {
 				began := time.Now()
 				save()
 				tick.Sleep(c.ctx, 4*time.Since(began)) // leave most of the disk's time to the Raft log during a series of writes
@@ -132,6 +133,12 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 			return
 		}
 	}
+}
+
+// hasNewClusterSecret reports whether a cluster secret was created or activated after the old state. It is saved at once. After a crash,
+// a node applies its Raft log only when it has reached the leader, and it needs the secret for that.
+func hasNewClusterSecret(s, old *state.State) bool {
+	return slices.ContainsFunc(s.KeyRing(state.ClusterSecretRing), func(k state.Key) bool { return k.Index > old.Index() })
 }
 
 // hasNewConfidentialDocument reports whether a document with a secret, such as a certificate, was written after the old
