@@ -103,6 +103,7 @@ func TestLocalCheckMovesTraffic(t *testing.T) {
 		s.awaitMove(8*time.Second, s.first)
 		s.awaitReadiness(time.Second, s.first, failingCheck)
 		s.awaitOutput(cause, "status")
+		s.awaitOutput("repair what the local check tests", "status")
 		s.awaitOutput(failingCheck+" (check: "+cause, "cluster", "failover")
 		s.awaitMetric(`weir_local_check_up{check="check"} 0`)
 		s.first.AwaitLog("fails: " + cause)
