@@ -33,6 +33,8 @@ type Machine interface {
 	Sync(f *os.File) error
 	// FreeSpace returns the available bytes on the file system of dir.
 	FreeSpace(dir string) (uint64, error)
+	// BootID returns a text that changes with each start of the machine, or "" if it is unknown.
+	BootID() string
 	// Poll takes ownership of a non-blocking descriptor, on which goroutines can then wait.
 	Poll(fd int, name string) Descriptor
 }

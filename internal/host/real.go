@@ -39,6 +39,11 @@ func (realMachine) Sync(f *os.File) error { return f.Sync() }
 
 func (realMachine) Poll(fd int, name string) Descriptor { return os.NewFile(uintptr(fd), name) }
 
+func (realMachine) BootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // it is unknown without /proc
+	return string(id)
+}
+
 func (realMachine) FreeSpace(dir string) (uint64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

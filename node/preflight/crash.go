@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -59,8 +58,7 @@ func NewCrashGuard(log *errorlog.Logger, tasks *task.Supervisor) *CrashGuard {
 
 // Open reads the markers in a data directory that this process holds.
 func (g *CrashGuard) Open(dir string) {
-	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, a reboot during a load counts as a crash
-	g.open(dir, string(bootID))
+	g.open(dir, g.Host.Machine().BootID()) // without an ID, a reboot during a load counts as a crash
 }
 
 func (g *CrashGuard) open(dir, bootID string) {

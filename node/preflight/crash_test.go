@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"net/netip"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/disktest"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
 
 // startGuard returns the guard of a new process.
@@ -47,6 +49,26 @@ func TestOnlyDeathDuringLoadIsCrash(t *testing.T) {
 			t.Errorf("%s: a retry leaves %v", tt.name, left)
 		}
 	}
+}
+
+func TestBootIsThatOfHost(t *testing.T) {
+	t.Parallel()
+	simhost.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		machine := simhost.NewNetwork(t, netip.MustParsePrefix("10.0.0.0/24")).AddMachine()
+		start := func() *CrashGuard {
+			g := NewCrashGuard(errorlog.NewFuncLogger(errorlog.Emerg, func(errorlog.Level, uint64, string) {}), nil)
+			g.Host = machine.NewProcess().Host()
+			g.Open(dir)
+			return g
+		}
+		start().BeginLoad("killed", "")
+		start().BeginLoad("power loss", "")
+		machine.ChangeBootID()
+		if g := start(); g.Check("killed") == nil || g.Check("power loss") != nil {
+			t.Errorf("after a kill: %v; after a power loss: %v", g.Check("killed"), g.Check("power loss"))
+		}
+	})
 }
 
 func TestForcedRolloutDoesNotRepeatItsOwnCrash(t *testing.T) {

@@ -214,6 +214,7 @@ func (n *Node) PowerOff() (powerOn func()) {
 		n.cluster.T.Errorf("the disk of %s: %v", n, err)
 	}
 	n.Kill()
+	n.ChangeBootID()
 	return powerOn
 }
 

@@ -34,6 +34,7 @@ type Machine struct {
 	pageCache      atomic.Pointer[PageCache] // nil if the disk loses nothing
 	carrierFaults  atomic.Int32
 	probesReceived atomic.Int32
+	numReboots     atomic.Int32
 
 	// Network.mu guards these fields.
 	processes     []*Process
@@ -71,6 +72,9 @@ type Program func(ctx context.Context, command hook.Command) (output string, err
 
 // InstallProgram is like InstallHook.
 func (m *Machine) InstallProgram(path string, run Program) { m.hooks.Store(path, run) }
+
+// ChangeBootID tells later processes that the machine has started again.
+func (m *Machine) ChangeBootID() { m.numReboots.Add(1) }
 
 // Unplug removes all network cables.
 func (m *Machine) Unplug() (repair func()) {

@@ -145,6 +145,9 @@ func (p *Process) Sync(f *os.File) error {
 	return f.Sync()
 }
 
+// BootID implements host.Machine.
+func (p *Process) BootID() string { return fmt.Sprint(p.machine.numReboots.Load()) }
+
 // FreeSpace implements host.Machine.
 func (p *Process) FreeSpace(dir string) (uint64, error) {
 	if p.machine.faults.effectOn(call{kind: DiskWrite, path: dir}).err == syscall.ENOSPC {
