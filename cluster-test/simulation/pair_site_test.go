@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -103,6 +104,12 @@ var pairRecoveryCommand = regexp.MustCompile(`run \\?"weir (cluster recover --cl
 // recoverOn runs the command that the error of a change names.
 func (p *pairSite) recoverOn(n *nodetest.Node) {
 	p.T.Helper()
+	p.Await("the loss of the quorum", func() error { // until then, a change may be sent to the leader, and its outcome is unknown
+		if _, output := n.Run("status"); !strings.Contains(output, "no quorum") {
+			return errors.New(output)
+		}
+		return nil
+	})
 	exitCode, output := n.Run("upstream", "down", "spare", "192.0.2.1:80")
 	match := pairRecoveryCommand.FindStringSubmatch(output)
 	if exitCode != 4 || match == nil {
