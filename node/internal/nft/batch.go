@@ -46,8 +46,11 @@ func (t Table) Recreate() *Batch {
 // Edit begins a transaction on an existing table.
 func (t Table) Edit() *Batch { return &Batch{table: t} }
 
-// Delete deletes the table, if it exists.
+// Delete deletes the table, if it exists. It asks first, because a failed transaction waits for an RCU grace period of the kernel.
 func (t Table) Delete() error {
+	if err := t.Conn.request(t.message(unix.NFT_MSG_GETTABLE, 0)); errors.Is(err, unix.ENOENT) {
+		return nil
+	}
 	b := t.Edit()
 	b.add(unix.NFT_MSG_DELTABLE)
 	if err := b.Commit(); !errors.Is(err, unix.ENOENT) {
