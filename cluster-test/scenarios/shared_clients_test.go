@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -150,9 +151,25 @@ func (c *longClients) end() (failed []*longClient) {
 
 func (s *sharedSite) checkAllComplete(groups ...*longClients) {
 	s.T.Helper()
+	hasFailed := false
 	for _, clients := range groups {
 		if failed := clients.end(); len(failed) > 0 {
+			if !hasFailed {
+				s.logCloseReasons()
+			}
+			hasFailed = true
 			s.T.Errorf("%d of %d connections have failed; the first is %s: %v", len(failed), len(clients.list), failed[0].kind, failed[0].err)
+		}
+	}
+}
+
+// logCloseReasons logs why each node has first closed connections. Later lines push that out of DumpLogs.
+func (s *sharedSite) logCloseReasons() {
+	s.T.Helper()
+	reason := regexp.MustCompile(`.*(the move closes|closing the|cannot pass on).*`)
+	for _, n := range s.Nodes {
+		if line := reason.FindString(n.Log()); line != "" {
+			s.T.Logf("%s: %s", n.Name, line)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"context"
 	"net/netip"
 	"slices"
 	"sync"
@@ -34,9 +35,9 @@ type VIPHolder interface {
 
 // ConnectionKeeper keeps the connections of a virtual IP alive while it moves.
 type ConnectionKeeper interface {
-	// Keep prepares the release of addresses, each to the node with an ID. It returns within a second, with those whose connections stay
-	// open. The agent then releases all of them.
-	Keep(successors map[netip.Addr]string) (kept []netip.Addr)
+	// Keep prepares the release of addresses, each to the node with an ID. It returns within 5 seconds, or soon after ctx ends, with those
+	// whose connections stay open. The agent renews the addresses meanwhile, and then releases all of them.
+	Keep(ctx context.Context, successors map[netip.Addr]string) (kept []netip.Addr)
 	// SetHeld reports the addresses that are on their interfaces, after each renewal. It must not block.
 	SetHeld(addrs []netip.Addr)
 }

@@ -88,7 +88,8 @@ func (a *Agent) apply(view *ClusterView, plan assignment) (hasLinkChanged bool) 
 	// Requests in flight cannot finish on a link that has failed.
 	closed := a.drainIPs(true, func(ip *address) bool { return !plan.want.Has(ip.index) && ip.link.isWorse })
 	isPlanned := func(ip *address) bool { return !plan.want.Has(ip.index) && !ip.link.isWorse }
-	kept := a.keepConnections(plan, isPlanned)
+	kept := a.keepConnections(view, plan, isPlanned)
+	plan.want &^= a.selectVIPs(func(ip *address) bool { return ip.cloud != nil && !ip.cloud.calling }) // its hook has ended meanwhile
 	released := a.drainIPs(false, func(ip *address) bool { return isPlanned(ip) && !slices.Contains(kept, ip.Addr()) })
 	a.syncHeldVIPs(plan.want, view.Connectivity)
 	released()
@@ -151,25 +152,6 @@ func (a *Agent) publish(view *ClusterView) {
 	}
 }
 
-// keepConnections returns the virtual IPs whose connections survive their release.
-func (a *Agent) keepConnections(plan assignment, isReleased func(*address) bool) (kept []netip.Addr) {
-	successors := map[netip.Addr]string{}
-	for _, ip := range a.addresses {
-		if successor := plan.owners[ip.Addr()]; ip.state.Held && isReleased(ip) && successor != "" {
-			successors[ip.Addr()] = successor
-		}
-	}
-	if len(successors) == 0 || a.opts.ConnectionKeeper == nil {
-		return nil
-	}
-	began := time.Now()
-	kept = a.opts.ConnectionKeeper.Keep(successors)
-	if len(kept) < len(successors) && time.Since(began) > leaseRenewInterval { // the leases would not outlast the drain that follows
-		a.holdAssignedVIPs()
-	}
-	return kept
-}
-
 // drainIPs drains the client connections to each held virtual IP for which isReleased returns true.
 func (a *Agent) drainIPs(lost bool, isReleased func(*address) bool) (released func()) {
 	var addrs []netip.Addr
@@ -186,18 +168,11 @@ func (a *Agent) drainIPs(lost bool, isReleased func(*address) bool) (released fu
 
 func anyAddress(*address) bool { return true }
 
-// syncHeldVIPs makes the machine hold the virtual IPs in want. Before removing an IP that was lost, it resets that IP's
-// client connections, while the machine can still send from it.
+// syncHeldVIPs makes the machine hold the virtual IPs in want.
 func (a *Agent) syncHeldVIPs(want VIPIndexSet, connectivity Connectivity) {
 	a.assignedVIPs = want
 	a.connectivity = connectivity
-	a.holdAssignedVIPs()
-	isLost := func(ip *address) bool { return ip.state.isLost() }
-	for slices.ContainsFunc(a.addresses, isLost) {
-		released := a.drainIPs(true, isLost)
-		a.holdAssignedVIPs()
-		released()
-	}
+	a.renewVIPs()
 	if a.opts.ConnectionKeeper == nil {
 		return
 	}
@@ -208,6 +183,18 @@ func (a *Agent) syncHeldVIPs(want VIPIndexSet, connectivity Connectivity) {
 		}
 	}
 	a.opts.ConnectionKeeper.SetHeld(present)
+}
+
+// renewVIPs makes the machine hold its assigned virtual IPs. Before removing an IP that was lost, it resets that IP's client
+// connections, while the machine can still send from it.
+func (a *Agent) renewVIPs() {
+	a.holdAssignedVIPs()
+	isLost := func(ip *address) bool { return ip.state.isLost() }
+	for slices.ContainsFunc(a.addresses, isLost) {
+		released := a.drainIPs(true, isLost)
+		a.holdAssignedVIPs()
+		released()
+	}
 }
 
 func (a *Agent) holdAssignedVIPs() {

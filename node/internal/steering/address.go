@@ -75,6 +75,13 @@ type path struct {
 
 func (p *path) works() bool { return p != nil && p.IsVerified && p.Misses < missesUntilNoShare }
 
+// restart makes the path count as new, which is probed more often. p may be nil.
+func (p *path) restart() {
+	if p != nil {
+		*p = path{Addr: p.Addr}
+	}
+}
+
 func addressesOf(cfg *config.Config) (list []*address) {
 	if cfg.Cluster == nil {
 		return nil

@@ -9,6 +9,7 @@
 //	address.go   this node's state for an address, and the kernel's plan
 //	plan.go      offers, and the plan that follows from them
 //	exchange.go  the RPC that carries offers
+//	move.go      the preparation of a virtual IP's planned move
 //	keep.go      the connections that remain when an address or a share leaves this node, and their time limit
 //	publish.go   the list of long connections that each node sends to its successors
 //	prompt.go    what a successor does with such a list after a crash

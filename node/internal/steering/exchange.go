@@ -48,6 +48,7 @@ type peer struct {
 	calledBoot  uint64    // its start count at that time
 	sentVersion uint64    // of the offers in that call
 	err         error     // of that call
+	hasTimedOut bool      // that call
 }
 
 // offerFor returns the zero offer if there is none.
@@ -154,6 +155,7 @@ func (s *Service) call(id string, p *peer, boot uint64) {
 		defer cancel()
 		var offers nodeOffers
 		err := s.env.Tasks.Run("packet steering", func() error { return s.sendOffers(ctx, id, own, &offers) })
+		hasTimedOut := err != nil && time.Since(began) >= callTimeout
 		defer s.wakeLoop()
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -162,6 +164,7 @@ func (s *Service) call(id string, p *peer, boot uint64) {
 		p.calledBoot = boot
 		p.sentVersion = own.Version
 		p.err = err
+		p.hasTimedOut = hasTimedOut
 		if err == nil {
 			p.receive(offers)
 		}

@@ -3,7 +3,6 @@ package steering
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -11,20 +10,12 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/sustained"
-	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/transport"
 )
 
 // DefaultKeepLimit is how long a drain or a graceful shutdown keeps the connections of a virtual IP that has moved.
 const DefaultKeepLimit = 30 * time.Second
 
 const (
-	// keepTimeout limits the preparation of a move, during which the leases of the virtual IPs are not renewed. verifyTimeout is the
-	// part that the probes get.
-	keepTimeout        = 800 * time.Millisecond
-	verifyTimeout      = 250 * time.Millisecond
-	verifyPollInterval = 5 * time.Millisecond
-
 	// settlePeriod is how long new clients may still arrive after another node has taken over. youngPeriod limits the wait for that, and
 	// for their handshakes.
 	settlePeriod = 300 * time.Millisecond
@@ -71,150 +62,6 @@ func (k *keeping) cancelClosing() {
 		k.stopClosing()
 		k.stopClosing = nil
 	}
-}
-
-// Keep implements vip.ConnectionKeeper.
-func (s *Service) Keep(successors map[netip.Addr]string) (kept []netip.Addr) {
-	result := make(chan []netip.Addr, 1)
-	go func() {
-		defer s.env.Tasks.Recover("packet steering")
-		result <- s.prepareMove(successors)
-	}()
-	select {
-	case kept = <-result:
-	case <-time.After(keepTimeout + verifyTimeout/2): // the privileged process hangs
-	}
-	return kept
-}
-
-// move is the preparation of one address for its release.
-type move struct {
-	*address
-	successorID string
-	agreedAt    time.Time // when the successor had this node's offer
-}
-
-func (s *Service) prepareMove(successors map[netip.Addr]string) (kept []netip.Addr) {
-	began := time.Now()
-	var pending []*move
-	s.locked(func() { pending = s.beginMoves(successors) })
-	successorAddrs := map[netip.Addr]netip.Addr{}
-	for len(pending) > 0 {
-		s.locked(func() {
-			s.update()
-			pending = slices.DeleteFunc(pending, func(m *move) bool {
-				isVerified, reason := s.checkMove(m, began)
-				switch {
-				case isVerified:
-					kept = append(kept, m.addr)
-					successorAddrs[m.addr] = m.paths[m.successorID].Addr
-					s.logf(errorlog.Notice, m.address, "node %s will pass on the packets of this node's connections", s.peer(m.successorID).name)
-				case reason != "":
-					s.refuseMove(m.address, reason)
-				}
-				return isVerified || reason != ""
-			})
-		})
-		if len(pending) > 0 {
-			time.Sleep(verifyPollInterval)
-		}
-	}
-	s.closeClientsOn(successorAddrs)
-	s.wakeLoop()
-	return kept
-}
-
-// closeClientsOn closes the connections that programs on each address's successor have made to it. That machine is about to deliver
-// their packets locally, and to ignore this node's. Short requests get the time until then.
-func (s *Service) closeClientsOn(successorAddrs map[netip.Addr]netip.Addr) {
-	if len(successorAddrs) == 0 {
-		return
-	}
-	acceptedBefore := time.Now().Add(-settlePeriod)
-	s.balancer.CloseClients(func(c lb.Client) bool {
-		return !c.IsUDP && c.Start.Before(acceptedBefore) && c.Remote.IsValid() && c.Remote.Addr() == successorAddrs[c.Local.Addr()]
-	})
-}
-
-func (s *Service) beginMoves(successors map[netip.Addr]string) (moves []*move) {
-	f := s.observe()
-	if s.ctx == nil || f.isImpaired() {
-		return nil
-	}
-	released := slices.DeleteFunc(slices.Clone(s.addresses), func(a *address) bool { return successors[a.addr] == "" })
-	obstacles := s.findObstacles(released, &f)
-	for _, a := range released {
-		id := successors[a.addr]
-		if reason := cmp.Or(s.obstacle(a), obstacles[a.addr]); reason != "" {
-			s.refuseMove(a, reason)
-			continue
-		}
-		a.endKeeping()
-		a.err = nil
-		s.beginKeeping(a, &f)
-		a.kept.successorID = id
-		s.peer(id).attemptedAt = time.Time{}
-		moves = append(moves, &move{address: a, successorID: id})
-	}
-	return moves
-}
-
-// findObstacles returns why the kernel's state rules out keeping the connections of some addresses.
-func (s *Service) findObstacles(addresses []*address, f *facts) map[netip.Addr]string {
-	ports := map[netip.Addr][]uint16{}
-	for _, a := range addresses {
-		lists := portsOf(a.addr, f.listeners())
-		ports[a.addr] = slices.Concat(lists.TCP, lists.UDP, lists.QUIC)
-	}
-	if len(ports) == 0 || s.openSteerer() != nil {
-		return nil
-	}
-	obstacles, _ := s.steerer.FindObstacles(ports) // the plan then fails for the same reason
-	return obstacles
-}
-
-// checkMove reports whether the successor passes packets on, or why it will not. With neither result, the check must be repeated.
-func (s *Service) checkMove(m *move, began time.Time) (isVerified bool, reason string) {
-	p := s.peer(m.successorID)
-	hasResponded := !p.attemptedAt.Before(began) && p.err == nil
-	theirs := p.offerFor(m.addr)
-	switch {
-	case m.err != nil:
-		return false, m.err.Error()
-	case m.kept == nil || s.ctx == nil:
-		return false, "this node has stopped passing on packets"
-	case !p.attemptedAt.Before(began) && transport.IsUnsupported(p.err):
-		return false, fmt.Sprintf("node %s runs an older version", p.name)
-	case !p.attemptedAt.Before(began) && p.err != nil:
-		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
-	case hasResponded && m.checkOffer(&theirs) != "":
-		return false, fmt.Sprintf("node %s %s", p.name, m.checkOffer(&theirs))
-	case hasResponded && m.hasHook && m.kept.HadRoute && !theirs.HasRoute:
-		return false, fmt.Sprintf(`node %s has no default route, so the "run=" program may remove that of this node`, p.name)
-	case hasResponded && m.paths[m.successorID].works():
-		return true, ""
-	case hasResponded && m.agreedAt.IsZero():
-		m.agreedAt = time.Now()
-	case hasResponded && (time.Since(m.agreedAt) > verifyTimeout || time.Since(began) > keepTimeout):
-		return false, describeBrokenPath(p.name)
-	case time.Since(began) > keepTimeout:
-		return false, fmt.Sprintf("node %s has not responded within %v", p.name, keepTimeout)
-	}
-	return false, ""
-}
-
-func describeBrokenPath(name string) string {
-	return fmt.Sprintf("a test packet with a foreign source address does not return from node %s; the network or a firewall drops it", name)
-}
-
-func (s *Service) refuseMove(a *address, reason string) {
-	a.endKeeping()
-	a.closeReason = reason
-	level := errorlog.Notice
-	if s.takeCensus(promptInterval)[a.addr] > 0 {
-		level = errorlog.Error
-	}
-	s.logf(level, a, "the move closes its connections: %s", reason)
 }
 
 // updateKept ends the keeping of an address's connections when that is due.
