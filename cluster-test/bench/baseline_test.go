@@ -30,17 +30,16 @@ func (c corkedConn) Read(p []byte) (int, error) {
 
 // The relay must serve a request that arrives together with the end of the TLS handshake.
 func TestBaselineServesRequestSentWithHandshake(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
+	testtier.Slow(t) // not parallel, or it could choose the same ports as TestConfigurations
 	program.Require(t, "nginx")
 	program.Require(t, "taskset")
-	b := &bench{dir: t.TempDir(), loadCPUs: "0"}
+	c := benchCase{name: "https", path: "/1k", key: ecdsa, baseline: true}
+	b := &bench{dir: t.TempDir(), loadCPUs: "0", cases: []benchCase{c}}
 	stop, err := b.prepare(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stop()
-	c := benchCase{name: "https", path: "/1k", key: ecdsa, baseline: true}
 	in, err := baselineProxy().start(t.Context(), b.base, c, "0")
 	if err != nil {
 		t.Fatal(err)

@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -231,6 +233,9 @@ func TestConfigurations(t *testing.T) {
 		b.base.echoPorts[i] = conn.LocalAddr().(*net.UDPAddr).Port
 		go func() { _ = echo(conn) }() // until it is closed
 	}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	go func() { cancel(b.backend.ExitError()) }() // at the latest when it is stopped
 	for _, p := range proxies("", "") {
 		if p.name == "weir" {
 			continue // uses nginx's file; running bench checks it
@@ -242,10 +247,9 @@ func TestConfigurations(t *testing.T) {
 					continue
 				}
 				c.sites = min(c.sites, maxSites)
-				in, err := p.start(t.Context(), b.base, c, "0")
+				in, err := p.start(ctx, b.base, c, "0")
 				if err != nil {
-					t.Errorf("%s: %v", c.name, err)
-					continue
+					t.Fatalf("%s: %v", c.name, cmp.Or(context.Cause(ctx), err)) // each further case could take 30 seconds to fail
 				}
 				in.stop()
 			}

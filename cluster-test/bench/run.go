@@ -33,6 +33,7 @@ type bench struct {
 	dir                 string
 	proxyCPUs, loadCPUs string
 	base                setup
+	backend             *process.Process // nil if no case needs it
 }
 
 func (b *bench) allCPUs() string { return b.proxyCPUs + "," + b.loadCPUs }
@@ -75,13 +76,10 @@ func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
 			return nil, err
 		}
 	}
-	for i := range b.base.backends {
-		b.base.backends[i], err = freePort()
-		if err != nil {
-			return nil, err
-		}
+	var starts []func(context.Context) (func(), error)
+	if slices.ContainsFunc(b.cases, func(c benchCase) bool { return !c.usesLink() }) { // the others start their own
+		starts = append(starts, b.startBackends)
 	}
-	starts := []func(context.Context) (func(), error){b.startBackends}
 	if slices.ContainsFunc(b.cases, func(c benchCase) bool { return c.load == datagrams }) {
 		starts = append(starts, b.startEchoServers)
 	}
@@ -108,6 +106,11 @@ func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
 }
 
 func (b *bench) startBackends(ctx context.Context) (stop func(), err error) {
+	first, err := freePorts(len(b.base.backends))
+	if err != nil {
+		return nil, err
+	}
+	b.base.backends = [2]int{first, first + 1}
 	dir := filepath.Join(b.dir, "backend")
 	if err := os.MkdirAll(filepath.Join(dir, "logs"), 0o755); err != nil {
 		return nil, err
@@ -125,15 +128,18 @@ func (b *bench) startBackends(ctx context.Context) (stop func(), err error) {
 	if err := os.WriteFile(conf, []byte(backendConf(dir, b.base.backends)), 0o644); err != nil {
 		return nil, err
 	}
-	backend, err := process.Start(process.Options{
+	b.backend, err = process.Start(process.Options{
 		Name: "backend nginx", Program: "taskset", LogFile: filepath.Join(dir, "output.log"),
 		Args: []string{"-c", b.loadCPUs, "nginx", "-p", dir, "-c", conf, "-g", "daemon off; master_process off;"},
 	})
 	if err != nil {
 		return nil, err
 	}
-	stop = func() { backend.Stop(syscall.SIGTERM, 3*time.Second) }
-	err = backend.AwaitReady(ctx, 10*time.Second, func() error {
+	stop = func() { b.backend.Stop(syscall.SIGTERM, 3*time.Second) }
+	err = b.backend.AwaitReady(ctx, 10*time.Second, func() error {
+		if _, err := os.Stat(filepath.Join(dir, "backend.pid")); err != nil { // until nginx has its ports, another program may respond
+			return err
+		}
 		return probe(fmt.Sprintf("127.0.0.1:%d", b.base.backends[1]), benchCase{path: "/1k"})
 	})
 	if err != nil {
