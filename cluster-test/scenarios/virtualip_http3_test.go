@@ -23,7 +23,8 @@ import (
 func TestHTTP3OnVirtualIP(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
-	f := startVIPCluster(t, 2, "10.77.0.200", "user nobody;", "listen 443 quic; quic_retry on; ssl_certificate guide.crt; ssl_certificate_key guide.key;",
+	const mainConf = "user nobody; worker_shutdown_timeout 3s;" // a node that quits keeps the connection until then
+	f := startVIPCluster(t, 2, "10.77.0.200", mainConf, "listen 443 quic; quic_retry on; ssl_certificate guide.crt; ssl_certificate_key guide.key;",
 		func(f *vipCluster) { harness.WriteGuideCert(t, f.dir) })
 	probe := harness.NewHTTP3Client(t, f.client, "")
 	probe.TLS.ClientSessionCache = tls.NewLRUClientSessionCache(1)
