@@ -99,7 +99,7 @@ func (linuxKernel) AddToLoopback(a netip.Addr, lifetime time.Duration) error {
 	}
 	addr := &netlink.Addr{IPNet: singleAddrIPNet(a), Scope: unix.RT_SCOPE_HOST, ValidLft: int(lifetime / time.Second)}
 	if a.Is6() {
-		addr.Flags = unix.IFA_F_NODAD
+		addr.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // on lo, that route never expires, and would outlast the address
 		if isIPv6Disabled(loopbackInterface) {
 			return errors.New("IPv6 is disabled on it")
 		}
