@@ -251,6 +251,29 @@ func TestEachSideOfPartitionNotifies(t *testing.T) {
 	})
 }
 
+// The last message must name the node that holds the address.
+func TestEndOfSplitBrainIsNotified(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		winner := c.Nodes[0] // it has the lower MAC address. It is also the sender, and may never see that n2 has held the address.
+		c.ClusterLines = "address " + nodetest.VirtualIP + "/24 prefer=n1;"
+		in := startWithInbox(c)
+		in.expect(20 * time.Second)
+		const failover = " failover virtual_ip_failover/" + nodetest.VirtualIP
+		repair := c.Partition(winner)
+		in.expect(12*time.Second, "n2"+failover+"/n1")
+		if holders := c.Holders(nodetest.VirtualIP); len(holders) != 2 {
+			t.Fatalf("during the partition, the holders are %v", holders)
+		}
+		repair()
+		in.expect(endPeriod, "n1"+failover+"/n2")
+		if holder := c.Holder(nodetest.VirtualIP); holder != winner {
+			t.Errorf("%s holds the address", holder)
+		}
+	})
+}
+
 // Only the first node has the directive until another joins.
 func TestLateJoinerEndsProblemThatItHasNotStarted(t *testing.T) {
 	testtier.Slow(t)

@@ -110,6 +110,7 @@ func (c *channel) run(ctx context.Context) {
 		} else {
 			c.observer = observer{}
 		}
+		c.recordReturns()
 		c.publish(ctx)
 		c.deliver(ctx, isSender)
 		c.publish(ctx)
@@ -137,6 +138,14 @@ func (c *channel) observe(ctx context.Context, isSettling bool) {
 	c.observer.update(c.ledger, &seen, least)
 	if least != admin.Critical {
 		s.failovers.addTo(c.ledger, seen.now)
+	}
+}
+
+func (c *channel) recordReturns() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if admin.Severity(c.conf.Severity) != admin.Critical {
+		c.svc.failovers.addReturnsTo(c.ledger, time.Now())
 	}
 }
 

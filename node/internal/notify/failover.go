@@ -32,6 +32,11 @@ type failoverWatch struct {
 	faults    map[nodeRun]fault
 	moves     []move // within faultWindow, and not yet explained by a fault
 	failovers map[string]admin.Problem
+
+	// replaced has the node from which this one has taken each address, until that node is seen without the address.
+	replaced map[string]nodeRun
+	// returns are the addresses that this node has left to such a node. No other node may have noticed that both held them.
+	returns map[string]admin.Problem
 }
 
 // nodeRun is one run of weir on a node. A fault of a later run, such as being slow to start, explains no move.
@@ -39,6 +44,8 @@ type nodeRun struct {
 	id   string
 	boot uint64
 }
+
+func runOf(n *admin.Node) nodeRun { return nodeRun{id: n.ID, boot: n.Boot} }
 
 type fault struct {
 	cause    string
@@ -73,6 +80,8 @@ func (w *failoverWatch) update(now time.Time, nodes []admin.Node, claimants []vi
 		w.holders = map[string]admin.Node{}
 		w.faults = map[nodeRun]fault{}
 		w.failovers = map[string]admin.Problem{}
+		w.replaced = map[string]nodeRun{}
+		w.returns = map[string]admin.Problem{}
 	}
 	holders := map[string][]admin.Node{}
 	for _, n := range nodes {
@@ -80,7 +89,7 @@ func (w *failoverWatch) update(now time.Time, nodes []admin.Node, claimants []vi
 			holders[address] = append(holders[address], n)
 		}
 		if cause := faultOf(&n, claimants); cause != "" {
-			w.faults[nodeRun{id: n.ID, boot: n.Boot}] = fault{cause: cause, lastSeen: now}
+			w.faults[runOf(&n)] = fault{cause: cause, lastSeen: now}
 		}
 	}
 	for address, list := range holders {
@@ -88,22 +97,49 @@ func (w *failoverWatch) update(now time.Time, nodes []admin.Node, claimants []vi
 			continue
 		}
 		if previous, known := w.holders[address]; known && previous.ID != list[0].ID {
-			w.moves = append(w.moves, move{address: address, from: previous, to: list[0], at: now})
+			w.addMove(move{address: address, from: previous, to: list[0], at: now})
 		}
 		w.holders[address] = list[0]
 	}
-	maps.DeleteFunc(w.faults, func(_ nodeRun, f fault) bool { return now.Sub(f.lastSeen) > faultWindow })
-	maps.DeleteFunc(w.failovers, func(_ string, p admin.Problem) bool { return now.Sub(p.Since) > failoverLifetime })
+	w.forget(now, nodes)
 	var unexplained []move
 	for _, m := range w.moves {
-		if f, found := w.faults[nodeRun{id: m.from.ID, boot: m.from.Boot}]; found {
-			p := m.problem(f.cause)
+		if f, found := w.faults[runOf(&m.from)]; found {
+			p := m.problem("has failed over to", "node "+m.from.String()+" "+f.cause)
 			w.failovers[p.ID] = p
 		} else if now.Sub(m.at) < faultWindow {
 			unexplained = append(unexplained, m)
 		}
 	}
 	w.moves = unexplained
+}
+
+func (w *failoverWatch) addMove(m move) {
+	if m.from.Self && w.replaced[m.address] == runOf(&m.to) {
+		p := m.problem("is back on", "that node was cut off and has kept it, so node "+m.from.String()+" has released it")
+		p.Action = "check the network between the nodes"
+		w.returns[p.ID] = p
+		delete(w.replaced, m.address)
+		return
+	}
+	delete(w.replaced, m.address)
+	if m.to.Self {
+		w.replaced[m.address] = runOf(&m.from)
+	}
+	w.moves = append(w.moves, m)
+}
+
+// forget drops what is outdated.
+func (w *failoverWatch) forget(now time.Time, nodes []admin.Node) {
+	maps.DeleteFunc(w.faults, func(_ nodeRun, f fault) bool { return now.Sub(f.lastSeen) > faultWindow })
+	isOld := func(_ string, p admin.Problem) bool { return now.Sub(p.Since) > failoverLifetime }
+	maps.DeleteFunc(w.failovers, isOld)
+	maps.DeleteFunc(w.returns, isOld)
+	maps.DeleteFunc(w.replaced, func(address string, run nodeRun) bool {
+		return slices.ContainsFunc(nodes, func(n admin.Node) bool {
+			return n.ID == run.id && n.Alive && !slices.Contains(n.VirtualIPs, address)
+		})
+	})
 }
 
 // faultOf returns why a node would lose its addresses against the operator's will, or "".
@@ -125,18 +161,30 @@ func faultOf(n *admin.Node, claimants []vip.Node) string {
 	return ""
 }
 
-func (m *move) problem(cause string) admin.Problem {
-	text := fmt.Sprintf("virtual IP %s has failed over to node %s", m.address, m.to.String())
-	p := problemKinds.New(kindFailover, m.address, text, "node "+m.from.String()+" "+cause, m.from.String())
+func (m *move) problem(verb, cause string) admin.Problem {
+	text := fmt.Sprintf("virtual IP %s %s node %s", m.address, verb, m.to.String())
+	p := problemKinds.New(kindFailover, m.address, text, cause, m.from.String())
 	p.Since = m.at.UTC().Truncate(time.Millisecond)
 	return p
 }
 
-// addTo records the failovers that no sender has recorded. They are problems that end as they start.
+// addTo records the failovers that no sender has recorded.
 func (w *failoverWatch) addTo(l ledger, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for id, p := range w.failovers {
+	l.addMoves(w.failovers, now)
+}
+
+// addReturnsTo records the returns. This node does that even if it is not the sender, which then merges its ledger.
+func (w *failoverWatch) addReturnsTo(l ledger, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l.addMoves(w.returns, now)
+}
+
+// addMoves records the moves that l lacks. They are problems that end as they start.
+func (l ledger) addMoves(moves map[string]admin.Problem, now time.Time) {
+	for id, p := range moves {
 		isRecorded := l[id].Updated >= p.Since.Add(-failoverTolerance).UnixMilli()
 		if !isRecorded && l.open(p, now) {
 			l.end(id, p.Since, now)

@@ -213,6 +213,35 @@ func TestUpgradeKeepsLedgerWithoutDataDirectory(t *testing.T) {
 	s.expect(t, "warning: a", "resolved after 2m0s: a")
 }
 
+func TestOnlyNodeThatKeptAddressCausesReturn(t *testing.T) {
+	t.Parallel()
+	node := func(name string, addresses ...string) admin.Node {
+		return admin.Node{NodeName: admin.NodeName{ID: name}, Self: name == "lb2", Alive: true, Ready: true, VirtualIPs: addresses}
+	}
+	const address = "10.0.0.9"
+	unreachable := admin.Node{NodeName: admin.NodeName{ID: "lb1"}}
+	for name, tt := range map[string]struct {
+		afterRepair []admin.Node
+		want        string
+	}{
+		"both hold it":         {[]admin.Node{node("lb1", address), node("lb2", address)}, "virtual IP 10.0.0.9 is back on node lb1"},
+		"ARP has been faster":  {[]admin.Node{unreachable, node("lb2")}, "virtual IP 10.0.0.9 is back on node lb1"},
+		"it returns by prefer": {[]admin.Node{node("lb1"), node("lb2", address)}, ""},
+	} {
+		now := time.Now()
+		var w failoverWatch
+		w.update(now, []admin.Node{node("lb1", address), node("lb2")}, nil)
+		w.update(now, []admin.Node{unreachable, node("lb2", address)}, nil)
+		w.update(now, tt.afterRepair, nil)
+		w.update(now, []admin.Node{node("lb1", address), node("lb2")}, nil)
+		l := ledger{}
+		w.addReturnsTo(l, now)
+		if got := l["virtual_ip_failover/10.0.0.9/lb2"].Problem.Text; got != tt.want {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
 func TestOnlyMoveFromFailedHolderIsFailover(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
