@@ -3,13 +3,16 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -21,6 +24,13 @@ var twoVirtualIPs = []string{nodetest.VirtualIP, "10.77.0.199"}
 
 // joinWithSite starts a node with workingSite and two addresses, and joins another.
 func joinWithSite(c *nodetest.Cluster, mainConf, site string) (first, joiner *nodetest.Node) {
+	first, joiner = prepareJoin(c, mainConf, site)
+	joiner.Start()
+	return first, joiner
+}
+
+// prepareJoin is like joinWithSite, but does not start the second node.
+func prepareJoin(c *nodetest.Cluster, mainConf, site string) (first, joiner *nodetest.Node) {
 	c.ClusterLines = fmt.Sprintf("address %s/24; address %s/24;", twoVirtualIPs[0], twoVirtualIPs[1])
 	first = c.Nodes[0]
 	first.MainConf = mainConf
@@ -30,7 +40,6 @@ func joinWithSite(c *nodetest.Cluster, mainConf, site string) (first, joiner *no
 	joiner.Join = []*nodetest.Node{first}
 	joiner.MainConf = mainConf
 	joiner.HTTP = site
-	joiner.Start()
 	return first, joiner
 }
 
@@ -70,6 +79,7 @@ func TestJoiningNodeWithOtherSitesTakesNoAddressBeforeFirstVersion(t *testing.T)
 		first, joiner := joinWithSite(c, "shared_config {}", welcomeSite)
 		checkAddressCountStays(c, first, 2)
 		awaitStatusAdvice(c, "weir config apply")
+		awaitStatusAdvice(c, "last choice for virtual IPs")
 		joiner.Quit()
 		joiner.Start()
 		checkAddressCountStays(c, first, 2)
@@ -124,6 +134,51 @@ func TestNodeWithOtherSitesTakesAddressThatPrefersIt(t *testing.T) {
 			awaitAddressCount(c, c.Nodes[1-i], 2)
 			n.Start()
 			awaitAddressCount(c, n, 1)
+		}
+	})
+}
+
+// markAsLastRunByOlderRelease changes the identity file of a stopped node as a start of 0.2.0 does.
+func markAsLastRunByOlderRelease(c *nodetest.Cluster, n *nodetest.Node) {
+	c.T.Helper()
+	identity, err := os.ReadFile(n.Path("data/node.json"))
+	c.Must(err)
+	n.WriteFile("data/node.json", strings.Replace(string(identity), "legacy_boot", "dropped", 1))
+}
+
+// With 0.2.0, the nodes of an active-active pair may have files that differ, for example in a header with the node's name.
+func TestUpgradedMemberWithOtherSitesKeepsItsShare(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodetest.Run(t, 1, func(c *nodetest.Cluster) {
+		first, member := joinWithSite(c, "shared_config {}", welcomeSite)
+		checkAddressCountStays(c, first, 2)
+		member.Quit()
+		markAsLastRunByOlderRelease(c, member)
+		for range 2 {
+			member.Start()
+			awaitAddressCount(c, member, 1)
+			checkAddressCountStays(c, member, 1)
+			member.Quit()
+			awaitAddressCount(c, first, 2)
+		}
+	})
+}
+
+func TestUpgradedMachineWithOtherSitesTakesNoAddressWhenItJoins(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodetest.Run(t, 1, func(c *nodetest.Cluster) {
+		first, joiner := prepareJoin(c, "shared_config {}", welcomeSite)
+		c.Must(os.Mkdir(joiner.Path("data"), 0o700))
+		identity, err := transport.OpenIdentityOn(host.Host{}, joiner.Path("data"), transport.FileOwner{UID: -1, GID: -1}, true)
+		c.Must(err)
+		c.Must(identity.Close())
+		markAsLastRunByOlderRelease(c, joiner)
+		for range 2 {
+			joiner.Start()
+			checkAddressCountStays(c, first, 2)
+			joiner.Quit()
 		}
 	})
 }

@@ -222,7 +222,8 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 		p := o.addFinding(KindConfigDrift, name, fmt.Sprintf("configuration differs on node %s", name), diff)
 		// Until the first version, other sites keep a node from the virtual IPs. A version does not replace the cluster block.
 		if o.lacksVersion && len(c.VirtualIPs) > 0 && !strings.Contains(diff, "in the cluster block") {
-			p.Action = `the nodes share no configuration yet; run "weir config apply FILE" with the sites that all of them should serve`
+			p.Action = `the nodes share no configuration yet; run "weir config apply FILE" with the sites that all of them should serve; ` +
+				`until then, a node that has joined with other sites is the last choice for virtual IPs without "prefer="`
 		}
 	}
 	for _, n := range c.Outdated {

@@ -32,6 +32,7 @@ type configDrift struct {
 
 	configuredAt       time.Time // when localRecord was first set
 	awaitsFirstVersion bool      // see Syncer.AwaitsFirstVersion
+	acceptsOtherSites  bool      // see Syncer.AcceptOtherSites
 }
 
 // publishedHash is the latest configuration hash that a node has published. Either value or legacyHash is set.

@@ -22,14 +22,22 @@ func (f *Syncer) AwaitsFirstVersion() bool {
 	return f.configDrift.awaitsFirstVersion
 }
 
+// AcceptOtherSites lets this node take its share of the virtual IPs whatever its sites are, as releases before 0.3.0 do.
+func (f *Syncer) AcceptOtherSites() {
+	f.driftMu.Lock()
+	defer f.driftMu.Unlock()
+	f.configDrift.acceptsOtherSites = true
+}
+
 // hasOtherSites reports whether a node with "shared_config" awaits the first version, and its sites differ from those of the oldest node
 // with addresses. They count as different until both are known, because the others act on this node's claims as soon as it is ready.
 func (f *Syncer) hasOtherSites() bool {
 	f.driftMu.Lock()
 	configuredAt := f.configDrift.configuredAt
 	awaitsFirstVersion := f.configDrift.awaitsFirstVersion
+	acceptsOtherSites := f.configDrift.acceptsOtherSites
 	f.driftMu.Unlock()
-	if !configuredAt.IsZero() && !awaitsFirstVersion {
+	if acceptsOtherSites || (!configuredAt.IsZero() && !awaitsFirstVersion) {
 		return false
 	}
 	oldest := f.oldestNodeWithAddresses()

@@ -33,5 +33,6 @@ type balancerAPI interface {
 
 // syncerAPI is the part of statesync.Syncer that the feature uses.
 type syncerAPI interface {
+	AcceptOtherSites()
 	SuspendServerEdits(upstreams []config.UpstreamKey)
 }

@@ -87,14 +87,18 @@ func originOfEvents(events []history.Event) origin {
 	return ""
 }
 
-// inferOriginOfMember concludes that a data directory without fileSince020 is from 0.1.0, if its node already was in a cluster. That
-// needs the last known state.
-func (s *Service) inferOriginOfMember() {
+// recordMembership records whether the node was in a cluster when an earlier release has run last. If so, a data directory without
+// fileSince020 is from 0.1.0. That needs the last known state.
+func (s *Service) recordMembership() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	self, isKnown := s.cluster.State().Node(s.cluster.SelfID())
 	wasMember := isKnown && self.Addr != "" && self.Boot <= s.local.LegacyBoot
-	if s.lacksEvidence && wasMember && s.cluster.Config() != nil {
+	if !wasMember || s.cluster.Config() == nil {
+		return
+	}
+	s.local.WasMember = true
+	if s.lacksEvidence {
 		s.local.Origin = origin010
 		s.local.Unconfirmed = true
 	}

@@ -1,6 +1,6 @@
 // Package upgradeorigin keeps the behavior of an installation's origin, the release that it was upgraded from, where 0.1.0 and 0.2.0 differ.
 // That concerns the mapping of "hash ... consistent" without the parameter by=, and the runtime changes of upstreams without a zone
-// (zoneless.go).
+// (zoneless.go). An upgraded member of a cluster also keeps its share of the virtual IPs if its sites differ from those of the others.
 //
 // A node finds its own origin in the old process of an upgrade or in its data directory (evidence.go), and uses it at once. If an upstream
 // depends on the default mapping, the node then asks the others (survey.go), and stores the origin of the majority in a document. All nodes
@@ -67,6 +67,8 @@ type localState struct {
 	LegacyBoot  uint64 `json:"legacy_boot"` // the transport.Identity.LegacyBoot for which the evidence was read
 	// InheritedIndex is the last log entry from the time of 0.1.0, until the edits that were inactive then have been reset.
 	InheritedIndex uint64 `json:"inherited_index,omitempty"`
+	// WasMember means that the node was in its cluster before it was upgraded to 0.3.0.
+	WasMember bool `json:"was_member,omitempty"`
 }
 
 const (
@@ -155,7 +157,10 @@ func (s *Service) followDocument() { s.update(func(*localState) {}) }
 
 // StateLoaded implements admin.StateListener.
 func (s *Service) StateLoaded() {
-	s.inferOriginOfMember()
+	s.recordMembership()
+	if s.state().WasMember {
+		s.syncer.AcceptOtherSites()
+	}
 	s.markInheritedEdits()
 	s.suspendInheritedEdits()
 }
@@ -263,6 +268,7 @@ func (s *Service) loadHandover(text []byte) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.local.WasMember = s.local.WasMember || old.WasMember
 	if old.Origin != "" {
 		s.local.Origin = old.Origin
 		s.local.Unconfirmed = old.Unconfirmed
