@@ -20,6 +20,7 @@ func TestExpectHealthy(t *testing.T) {
 		n.MainConf = `stream { match primary { send "GET /health HTTP/1.0\x0d\x0a\x0d\x0a"; expect " 200 "; }
 			upstream db { zone db 64k; ` + servers + ` expect_healthy 1; health_check match=primary interval=1s; } }`
 		n.HTTP = "upstream spare { zone spare 64k; " + servers + " expect_healthy 1 or_more; health_check uri=/health interval=1s; }"
+		n.HTTP += "server { listen 80; location / { metrics; } }"
 		n.Start()
 		awaitStatus := func(wantCode int, want string) {
 			t.Helper()
@@ -31,6 +32,9 @@ func TestExpectHealthy(t *testing.T) {
 			})
 		}
 		awaitStatus(0, "servers up: 2 of 4")
+		if metrics := n.Get("/"); !strings.Contains(metrics, `weir_upstream_expected_healthy_servers{upstream="stream/db"} 1`) {
+			t.Errorf("the metrics are %s", metrics)
+		}
 		second.Unhealthy.Store(false)
 		awaitStatus(6, "stream/db: too many servers are healthy: 2 pass their health checks instead of 1: "+first.Addr+", "+second.Addr)
 		awaitStatus(6, "servers up: 4 of 4")

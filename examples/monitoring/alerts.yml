@@ -36,7 +36,11 @@ groups:
           description: "Clients get 502. `weir upstream list {{ $labels.upstream }}` shows the reason."
 
       - alert: WeirServerFails
-        expr: weir_upstream_server_state{state=~"unavail|ejected|unhealthy"} == 1
+        # With expect_healthy, servers fail their checks by design. WeirHealthWarning fires if the wrong number of them pass.
+        expr: |
+          weir_upstream_server_state{state=~"unavail|ejected|unhealthy"} == 1
+            unless on (instance, upstream, server) (
+              weir_upstream_server_state{state="unhealthy"} and on (instance, upstream) weir_upstream_expected_healthy_servers)
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -54,6 +54,8 @@ func promSeries() [][3]string {
 		{`weir_zone_responses_total{kind="location",zone="shop",code="200"}`, "0+60x70", "0+60x70"},
 		{`weir_upstream_server_state{` + server + `,state="up"}`, "1x70", "_"},
 		{`weir_upstream_server_state{` + server + `,state="unhealthy"}`, "_", "1x70"},
+		{`weir_upstream_server_state{upstream="db",server="10.0.0.2:5432",state="unhealthy"}`, "1x70", "1x70"},
+		{`weir_upstream_expected_healthy_servers{upstream="db"}`, "1x70", "1x70"},
 		{`weir_upstream_server_requests_total{` + server + `}`, "0+60x70", "0+60x70"},
 		{`weir_upstream_server_fails_total{` + server + `}`, "0x70", "0+1x70"},
 		{`weir_upstream_server_responses_total{` + server + `,code="200"}`, "0+60x70", "0+60x70"},

@@ -24,14 +24,29 @@ func (svc *Service) setExpectations(cfg *config.Config) {
 	svc.expectations.Store(&list)
 }
 
+func (svc *Service) currentExpectations() []*config.Upstream {
+	if list := svc.expectations.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+// Metrics implements admin.MetricSource.
+func (svc *Service) Metrics() []admin.Metric {
+	add := func(out admin.Samples, u *config.Upstream) { out.Add(uint64(u.ExpectHealthy.Servers), string(u.Key())) }
+	return []admin.Metric{{
+		Name:    "weir_upstream_expected_healthy_servers",
+		Help:    "Servers that should pass their health checks, for an upstream with expect_healthy.",
+		Type:    admin.Gauge,
+		Labels:  []string{"upstream"},
+		Collect: admin.CollectEach(svc.currentExpectations, add),
+	}}
+}
+
 // checkExpectations returns the problems of the upstreams that have expect_healthy, and sets hasEnoughHealthy in those among degraded.
 func (svc *Service) checkExpectations(degraded []upstreamHealth) []admin.Problem {
-	expectations := svc.expectations.Load()
-	if expectations == nil {
-		return nil
-	}
 	var l problemList
-	for _, conf := range *expectations {
+	for _, conf := range svc.currentExpectations() {
 		key := conf.Key()
 		u := &upstreamHealth{name: string(key), peerCount: svc.countListedPeers(key)}
 		if i := slices.IndexFunc(degraded, func(h upstreamHealth) bool { return h.name == u.name }); i >= 0 {
