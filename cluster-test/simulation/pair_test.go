@@ -43,6 +43,7 @@ func TestPairSurvivorNamesRecoveryCommand(t *testing.T) {
 			"cluster keys rotate sticky",
 			"cluster remove n1",
 			"cluster transfer",
+			"cluster recover",
 			"status",
 		} {
 			if _, output := n.Run(strings.Fields(command)...); !pairRecoveryCommand.MatchString(output) {
@@ -59,9 +60,6 @@ func TestPairSurvivorNamesRecoveryCommand(t *testing.T) {
 		}
 		if problem := findHealthProblem(p.Cluster, n, "no_quorum"); !pairRecoveryCommand.MatchString(problem.Action) {
 			p.T.Errorf("the dashboard suggests: %s", problem.Action)
-		}
-		if _, output := n.Run("cluster", "recover"); !strings.Contains(output, "if n1 is off, confirm with --cluster-id") {
-			p.T.Error(output)
 		}
 	})
 }
@@ -85,15 +83,75 @@ func TestRecoveryIsNotSuggestedWhereItHarms(t *testing.T) {
 				time.Sleep(12 * time.Second)
 				survivor := c.Follower()
 				test.fail(c, survivor)
-				time.Sleep(10 * time.Second)
-				exitCode, output := survivor.Run("upstream", "add", "app", "192.0.2.1:80")
-				_, status := survivor.Run("status")
-				if exitCode != 4 || strings.Contains(output+status, "--cluster-id") {
-					c.T.Errorf("exit code %d: %s%s", exitCode, output, status)
-				}
+				checkNoRecoveryAdvice(c, survivor)
 			})
 		})
 	}
+}
+
+// checkNoRecoveryAdvice fails if a node without a quorum is taken for the survivor of a pair.
+func checkNoRecoveryAdvice(c *nodetest.Cluster, survivor *nodetest.Node) {
+	c.T.Helper()
+	time.Sleep(10 * time.Second)
+	exitCode, output := survivor.Run("upstream", "add", "app", "192.0.2.1:80")
+	_, status := survivor.Run("status")
+	if exitCode != 4 || strings.Contains(output+status, "--cluster-id") {
+		c.T.Errorf("exit code %d: %s%s", exitCode, output, status)
+	}
+	if _, output := survivor.Run("cluster", "recover"); !strings.Contains(output, "a majority of the voters") {
+		c.T.Error(output)
+	}
+}
+
+// awaitBootstrap returns the node that has bootstrapped Raft, before the first election.
+func awaitBootstrap(c *nodetest.Cluster) *nodetest.Node {
+	c.T.Helper()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+		for _, n := range c.Nodes {
+			if strings.Contains(n.Log(), "bootstrapped cluster") {
+				return n
+			}
+		}
+	}
+	c.T.Fatal("no node has bootstrapped the cluster")
+	return nil
+}
+
+func TestThirdVoterCountsBeforeItHasRegistered(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		http := upstreamOfNewBackend(c, "a")
+		for _, n := range c.Nodes {
+			n.HTTP = http
+			n.WriteConf()
+			n.Launch()
+		}
+		survivor := awaitBootstrap(c)
+		others := c.Others(survivor)
+		others[0].Kill()
+		c.AwaitFormed()
+		time.Sleep(3 * time.Second) // the survivor saves its state
+		others[1].Kill()
+		survivor.Kill()
+		survivor.Start() // gossip no longer knows the third node
+		checkNoRecoveryAdvice(c, survivor)
+	})
+}
+
+func TestThirdNodeCountsIfOnlyGossipKnowsIt(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		c.Start(upstreamOfNewBackend(c, "a"))
+		time.Sleep(12 * time.Second)
+		survivor := c.Follower()
+		survivor.Inject(simhost.Fault{Calls: simhost.Traffic, Protocol: "tcp", Port: nodetest.RaftPort, Hang: true})
+		c.AddNode().Start()
+		time.Sleep(10 * time.Second)
+		for _, n := range c.Others(survivor) {
+			n.Kill()
+		}
+		checkNoRecoveryAdvice(c, survivor)
+	})
 }
 
 func TestPairNeedsNoCommandAfterCleanStop(t *testing.T) {

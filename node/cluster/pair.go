@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 )
 
@@ -18,7 +19,7 @@ func (c *Cluster) PairRecoveryAdvice() string {
 	if !lacksQuorum || status.StopReason != "" || len(c.OtherServingNodes()) > 0 {
 		return ""
 	}
-	partner := c.partnerName()
+	partner := c.partnerName(&status)
 	if partner == "" || c.IsReplica() {
 		return ""
 	}
@@ -31,20 +32,30 @@ func (c *Cluster) PairRecoveryAdvice() string {
 }
 
 // partnerName returns the name of the other node of a pair, or "" if this node is not one of exactly two members besides witnesses.
-func (c *Cluster) partnerName() string {
-	var others []string
-	isMember := false
-	c.State().EachNode(func(id state.NodeID, n state.Node) {
-		switch {
-		case n.Removed || c.Departure(id).Replaced || c.IsWitnessNode(string(id)):
-		case id == c.SelfID():
-			isMember = true
-		default:
-			others = append(others, n.Name)
-		}
-	})
-	if !isMember || len(others) != 1 {
+func (c *Cluster) partnerName(status *consensus.Status) string {
+	if _, isMember := c.memberNamesByID()[string(c.SelfID())]; !isMember || c.IsWitness() {
 		return ""
 	}
-	return others[0]
+	others := slices.DeleteFunc(c.possibleMembers(status), func(id state.NodeID) bool {
+		n, _ := c.State().Node(id)
+		isGone := n.Removed || c.Departure(id).Replaced
+		return id == c.SelfID() || isGone || c.IsWitnessNode(string(id))
+	})
+	if len(others) != 1 {
+		return ""
+	}
+	return c.NodeName(string(others[0]))
+}
+
+// possibleMembers returns the nodes in the node table, the Raft configuration and gossip. Without a quorum, each of these may be outdated.
+func (c *Cluster) possibleMembers(status *consensus.Status) []state.NodeID {
+	ids := slices.Concat(status.Voters, status.NonVoters)
+	for id := range c.memberNamesByID() {
+		ids = append(ids, state.NodeID(id))
+	}
+	for _, m := range c.Members() {
+		ids = append(ids, state.NodeID(m.ID))
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }

@@ -26,7 +26,6 @@ type nodeHealthSnapshot struct {
 	isShortOfCPU     bool
 	diskSpaceWarning string
 	epochMismatch    string
-	recoveryAdvice   string
 	hasLostRaftLog   bool
 	lacksVersion     bool // see statesync.Syncer.AwaitsFirstVersion
 	taskFailures     []task.Failure
@@ -186,7 +185,7 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 			cause += "; " + impaired
 		}
 		f := o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
-		f.Action = cmp.Or(o.recoveryAdvice, f.Action)
+		f.Action = cmp.Or(c.RecoveryAdvice, f.Action)
 		if o.isLoneWitness() {
 			f.Text = "no quorum: the witness reaches no node that serves clients, so the site may be down"
 		}

@@ -66,6 +66,8 @@ type ClusterStatus struct {
 	// FailureTolerance is how many more voters can fail without the loss of the quorum. It is nil if the node runs an older version,
 	// or its Raft is stopped.
 	FailureTolerance *int `json:"failure_tolerance,omitempty"`
+	// RecoveryAdvice says how the survivor of a pair can accept changes again. It is empty on any other node.
+	RecoveryAdvice string `json:"recovery_advice,omitempty"`
 	// WaitingFor describes what is still missing before the cluster can form, such as more nodes.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Unreachable lists the unreachable voters.

@@ -137,7 +137,6 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	o.criticalLocalities = svc.cluster.CriticalLocalities()
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
 	o.epochMismatch = svc.env.Raft().EpochMismatch()
-	o.recoveryAdvice = svc.cluster.PairRecoveryAdvice()
 	o.hasLostRaftLog = svc.env.Raft().HasLostOnlyLogWithin(24 * time.Hour)
 	o.lacksVersion = svc.syncer.AwaitsFirstVersion()
 	o.isShortOfCPU = svc.cluster.IsShortOfCPU()

@@ -59,6 +59,7 @@ func (svc *Service) LocalStatus() Status {
 		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),
 		Unreachable: svc.env.NodeNames(raftStatus.Unreachable), Outdated: svc.env.NodeNames(s.OutdatedNodes()),
 	}
+	out.Cluster.RecoveryAdvice = svc.cluster.PairRecoveryAdvice()
 	if raftStatus.StopReason == "" {
 		out.Cluster.FailureTolerance = new(svc.cluster.FailureTolerance())
 	}

@@ -267,13 +267,8 @@ func recoverCluster(ctx context.Context, e *commandInvocation) error {
 		if s.Cluster.Quorum {
 			return fmt.Errorf("nothing to recover: the cluster has a quorum, and %s is the leader", s.Cluster.Leader)
 		}
-		condition := "a majority of the voters is permanently lost"
-		if s.Cluster.Voters+s.Cluster.NonVoters == 2 && len(s.Cluster.Unreachable) == 1 {
-			condition = s.Cluster.Unreachable[0].String() + " is off"
-		}
-		return &usageError{
-			fmt.Sprintf("recovery discards all changes that this node has not received; if %s, confirm with --cluster-id %s", condition, s.Cluster.ID),
-		}
+		advice := cmp.Or(s.Cluster.RecoveryAdvice, "if a majority of the voters is permanently lost, confirm with --cluster-id "+s.Cluster.ID)
+		return &usageError{"recovery discards all changes that this node has not received; " + advice}
 	}
 	o, err := members.RecoverEndpoint.Send(ctx, e.client, nil, members.RecoverRequest{Cluster: e.opts.clusterID})
 	return e.printChangeResult(o, err, "cluster recovered with this node as the only voter; surviving nodes rejoin automatically "+

@@ -58,6 +58,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[members.RotateKeysRequest]():       {"key_rings": "rings"},
 	reflect.TypeFor[monitor.ClusterStatus](): {
 		"failure_tolerance": jsonrename.Omit,
+		"recovery_advice":   jsonrename.Omit,
 
 		"role":            "part",
 		"waiting_for":     "awaits",
