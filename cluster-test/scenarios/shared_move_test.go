@@ -69,6 +69,7 @@ func TestVirtualIPKeepsConnections(t *testing.T) {
 }
 
 // TestVirtualIPKeepsConnectionsAcrossUpgrades upgrades the node that has the connections, and the one that passes their packets on.
+// The first upgrade is rolled back.
 func TestVirtualIPKeepsConnectionsAcrossUpgrades(t *testing.T) {
 	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
 		s.setVirtualIP("")
@@ -79,7 +80,9 @@ func TestVirtualIPKeepsConnectionsAcrossUpgrades(t *testing.T) {
 		drainInBackground(first)
 		second := s.awaitHolder(first)
 		first.CLI("node", "up") // no limit applies from now on
-		first.Upgrade()
+		upgradeFailure{syscall.SIGKILL, 1500 * time.Millisecond}.inject(t, first.Path("weir.pid"))
+		s.Await("the rollback", func() error { return harness.ContainsAll(first.Log(), "upgrade failed") })
+		first.Upgrade() // by now, no more clients can arrive
 		second.Upgrade()
 		first.CLI("-s", "reload")
 		s.reloadFirewalls()

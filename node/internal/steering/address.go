@@ -47,8 +47,8 @@ type address struct {
 	closeReason   string    // why the last move has closed the connections, or ""
 
 	link     netif.SteeringLink
-	hasRoute bool // to clients in other networks
-	linkAt   time.Time
+	hasRoute bool      // to clients in other networks
+	linkAt   time.Time // zero until readOwnState has succeeded
 	ports    portLists
 	quicIDs  []uint32
 	paths    map[string]*path // by node ID

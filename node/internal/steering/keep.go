@@ -78,6 +78,8 @@ func (s *Service) updateKept(a *address, f *facts) {
 			a.endKeeping()
 		}
 		return
+	case a.linkAt.IsZero() && a.err == nil: // after an upgrade or its rollback, the count needs what updateKernel has yet to read
+		return
 	}
 	isReplaced := s.isReplaced(a)
 	isSettled := k.isReplaced.Update(isReplaced) >= settlePeriod || !k.isYoung()
@@ -147,9 +149,10 @@ func (s *Service) countKept(a *address) {
 	if k.connections > 0 || s.steerer == nil {
 		return
 	}
-	flows, _ := s.steerer.Connections(a.addr, a.ports.TCP, k.isYoung()) // without sock_diag, the balancer's count is all there is
+	flows, err := s.steerer.Connections(a.addr, a.ports.TCP, k.isYoung())
 	k.connections = len(flows)
-	if len(a.quicIDs) > 1 { // an old process may have QUIC connections, which the kernel does not know
+	// The kernel does not know the QUIC connections of an old process. Without sock_diag, it tells of no connection at all.
+	if len(a.quicIDs) > 1 || (err != nil && s.opts.HasOldProcesses()) {
 		k.connections = max(k.connections, 1)
 	}
 }

@@ -99,22 +99,28 @@ type kernelWithoutRoutes struct{ netif.Kernel }
 
 func (kernelWithoutRoutes) DefaultRoute(netip.Addr) ([]netif.NextHop, error) { return nil, nil }
 
-// startHolder returns a Service that holds the address.
-func (m *moveSite) startHolder(ctx context.Context) *Service {
+// newService returns a Service that has not begun.
+func (m *moveSite) newService() *Service {
 	m.began = time.Now()
 	m.owner = readiness.NewOwner(func() {}, func(string, string, ...any) {})
-	addr := netip.MustParseAddr(movedIP)
 	s := &Service{
+		opts:      Options{OpenSteerer: func() (netif.Steerer, error) { return m, nil }},
 		env:       &admin.Env{},
 		cluster:   m,
 		balancer:  m,
 		kernel:    kernelWithoutRoutes{},
-		steerer:   m,
-		addresses: []*address{{addr: addr}},
+		addresses: []*address{{addr: netip.MustParseAddr(movedIP)}},
 		peers:     map[string]*peer{},
 	}
-	s.held.Store(&heldAddrs{addrs: []netip.Addr{addr}})
+	s.held.Store(&heldAddrs{})
 	s.config.Store(&config.Config{})
+	return s
+}
+
+// startHolder returns a Service that holds the address.
+func (m *moveSite) startHolder(ctx context.Context) *Service {
+	s := m.newService()
+	s.SetHeld([]netip.Addr{s.addresses[0].addr})
 	s.begin(ctx)
 	s.update()
 	return s

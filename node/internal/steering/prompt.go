@@ -144,6 +144,9 @@ func (s *Service) sendPrompts(a *address) {
 		return !f.IsValidFor(a.addr) || !a.ports.has(netif.TCP, f.Port)
 	})
 	err := a.err
+	if err == nil {
+		err = s.openSteerer()
+	}
 	if err == nil && len(batch) > 0 {
 		err = s.steerer.Prompt(a.addr, batch)
 	}

@@ -189,6 +189,7 @@ func (s *Service) begin(ctx context.Context) {
 	s.selfID = self.ID
 	for _, a := range s.addresses {
 		a.isInKernel = true
+		a.linkAt = time.Time{}
 		a.appliedAt = time.Time{}
 		a.sessionsSetAt = time.Time{}
 	}
