@@ -38,10 +38,22 @@ func addServerViaEachNode(v *harness.MixedCluster) {
 	}
 }
 
+func awaitAllVoters(v *harness.MixedCluster, leader *harness.Node) {
+	v.T.Helper()
+	v.Await("all nodes to be voters", func() error {
+		s, err := leader.Client().Status(v.T.Context())
+		if err == nil && s.Cluster.Voters < len(v.Nodes) {
+			err = fmt.Errorf("%d voters", s.Cluster.Voters)
+		}
+		return err
+	})
+}
+
 // recover recovers the cluster on leader alone, which turns its log into a snapshot, and has the other nodes receive it
 // with the given binaries.
 func recover(v *harness.MixedCluster, leader *harness.Node, programs map[*harness.Node]string) {
 	v.T.Helper()
+	awaitAllVoters(v, leader) // after an earlier recovery, the leader may be the only one, and would keep its quorum
 	for n := range programs {
 		// ff70aba finds a recovered cluster only by gossip, so it needs the key that the cluster has just created.
 		v.Await("a saved gossip key on "+n.Name, func() error { return checkGossipKeySaved(n) })
@@ -109,13 +121,7 @@ func testMixedVersions(t *testing.T, oldBinary string) {
 	v.MakeLeader(two)
 	recover(v, two, map[*harness.Node]string{one: v.NewBinary, three: v.OldBinary})
 
-	v.Await("all nodes to be voters", func() error {
-		s, err := two.Client().Status(t.Context())
-		if err == nil && s.Cluster.Voters < len(c.Nodes) {
-			err = fmt.Errorf("%d voters", s.Cluster.Voters)
-		}
-		return err
-	})
+	awaitAllVoters(v, two)
 	for _, program := range []string{v.NewBinary, v.OldBinary} { // upgrade all nodes, then downgrade them
 		for _, n := range c.Nodes {
 			n.Quit()
