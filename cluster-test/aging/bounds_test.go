@@ -51,6 +51,12 @@ const readBuffer = "heap bytes node/transport.(*Conn).Read"
 // totalsTable begins the name of a hash table that keeps the size of its busiest time. A leaked total shows at the site of its counters.
 const totalsTable = "heap bytes node/history.(*nodeRecord).mergeTotals "
 
+// streamWriters begins the name of the goroutines at the two ends of a gossip stream. Each node opens one stream to each other node on
+// demand, and closes it after an idle minute.
+const streamWriters = "goroutines gossip.(*memberStream).writeLoop "
+
+func (p plan) maxStreamWriters() int64 { return int64(2 * p.nodes * (p.nodes - 1)) }
+
 // noise returns the growth of an item that proves nothing. One goroutine, entry or line per round exceeds it, and so does one object
 // per round, unless its site has many others.
 func noise(k kind, before, rounds int64) int64 {
@@ -81,7 +87,8 @@ func checkGrowth(t *testing.T, p plan, early, late sizes) {
 		}
 		hasGrown := late[at]-early[at] > noise(at.kind, early[at], rounds)
 		hasFixedLimit := fixedTables.MatchString(name) || name == readBuffer || strings.HasPrefix(name, totalsTable)
-		if hasGrown && !hasFixedLimit && !slices.ContainsFunc(bounds(), isExcused) {
+		isWithinLimit := strings.HasPrefix(name, streamWriters) && late[at] <= p.maxStreamWriters()
+		if hasGrown && !hasFixedLimit && !isWithinLimit && !slices.ContainsFunc(bounds(), isExcused) {
 			t.Errorf("%s: grew from %d to %d in %d rounds", name, early[at], late[at], rounds)
 		}
 	}
