@@ -113,8 +113,5 @@ func (c *Consensus) isCaughtUpWithLeader() bool {
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Write)
 	defer cancel()
 	r, err := c.callLeaderOnce(ctx, rpcRequest{Kind: rpcAppliedIndex})
-	if r.Code == codeRefused { // the leader runs an older version, which responds but does not know the request
-		return true
-	}
 	return err == nil && c.waitLeaderIndex(ctx, r.Index) == nil
 }

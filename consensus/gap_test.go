@@ -222,8 +222,7 @@ func (n *testNode) withLog(t *testing.T, f func(log raft.LogStore, first, last u
 	f(log, first, last)
 }
 
-// The first release considers any gap corruption, so a downgrade must find none: neither after a snapshot was installed,
-// nor if the log had one at the start.
+// The log has no gap after a snapshot was installed, nor if it had one at the start.
 func TestLogHasNoGap(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		w := startCluster(t, 3, t.TempDir)

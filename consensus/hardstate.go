@@ -45,7 +45,7 @@ type hardStateStore struct {
 	voteTerm uint64 // term of the vote being cast; buffered until Set supplies the candidate, so that both are written atomically
 }
 
-// load reads the hard state. It falls back to the three separate keys if the combined value was never written.
+// load reads the hard state.
 func (s *hardStateStore) load() (h hardState, err error) {
 	text, err := s.raftStore.Get([]byte(keyHardState))
 	if err == nil {
@@ -54,19 +54,7 @@ func (s *hardStateStore) load() (h hardState, err error) {
 	if !isNotFound(err) {
 		return h, err
 	}
-	h.term, err = s.raftStore.GetUint64([]byte(keyTerm))
-	if err != nil && !isNotFound(err) {
-		return h, err
-	}
-	h.voteTerm, err = s.raftStore.GetUint64([]byte(keyVoteTerm))
-	if err != nil && !isNotFound(err) {
-		return h, err
-	}
-	h.votedFor, err = s.raftStore.Get([]byte(keyVotedFor))
-	if err != nil && !isNotFound(err) {
-		return h, err
-	}
-	return h, nil
+	return readSeparateHardState(s.raftStore)
 }
 
 func (s *hardStateStore) update(mutate func(*hardState)) error {

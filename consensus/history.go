@@ -35,10 +35,8 @@ func (h *changeHistory) record(p *state.HistoryEntry) {
 	defer h.mu.Unlock()
 	at, known := h.find(p.Index)
 	if known && h.entries[at].At == p.At {
-		if h.entries[at].Configured == nil && p.Configured != nil { // an older version recorded less
-			h.entries[at].Configured = p.Configured
-			h.dirty = true
-		}
+		isCompleted := addConfiguredLines(&h.entries[at], p)
+		h.dirty = h.dirty || isCompleted
 		return
 	}
 	h.entries = append(h.entries[:at], *p)

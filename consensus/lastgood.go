@@ -83,9 +83,12 @@ func (c *Consensus) publishLoop() {
 // cannot block publishLoop. written is the state that needs no saving.
 func (c *Consensus) saveLastGoodLoop(written *state.State) {
 	failing := false
-	saveWith := func(write func(*state.State) error) {
+	save := func() {
 		s := c.State()
-		err := c.saveLastGood(write)
+		if s == written {
+			return
+		}
+		err := c.saveLastGood(c.lastGood.write)
 		e, _ := c.engine()
 		switch {
 		case err == nil:
@@ -94,11 +97,6 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 		case e != nil && !failing: // log only the first failure, and only while Raft runs; otherwise the disk error was already logged
 			failing = true
 			c.opts.Log.Warn(fmt.Sprintf("cluster: cannot save last known good state: %v", err))
-		}
-	}
-	save := func() {
-		if c.State() != written {
-			saveWith(c.lastGood.write)
 		}
 	}
 	due := tick.Next(lastGoodSaveInterval)
@@ -127,9 +125,7 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 			save()
 			ticks = 0
 		case <-c.ctx.Done():
-			if c.State() != written || c.lastGood.hasJournal.Load() { // the next binary may be an older one, which ignores the journal
-				saveWith(c.lastGood.writeBase)
-			}
+			save()
 			return
 		}
 	}

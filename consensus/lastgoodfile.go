@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync/atomic"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
@@ -38,12 +37,11 @@ type journalRecord struct {
 
 // lastGoodWriter saves the last known good state, starting with a base. It is not safe for concurrent use.
 type lastGoodWriter struct {
-	host       host.Host
-	basePath   string
-	baseSize   int64
-	journal    durable.Journal
-	hasJournal atomic.Bool
-	saved      *state.State // what the files hold; nil if that is unknown
+	host     host.Host
+	basePath string
+	baseSize int64
+	journal  durable.Journal
+	saved    *state.State // what the files hold; nil if that is unknown
 }
 
 func newLastGoodWriter(h host.Host, dir string) *lastGoodWriter {
@@ -64,7 +62,6 @@ func (w *lastGoodWriter) write(s *state.State) error {
 		return w.writeBase(s)
 	}
 	w.saved = nil // after a failure, the journal may end with part of a record
-	w.hasJournal.Store(true)
 	if w.journal.CanAppend() {
 		err = w.journal.Append(record)
 	} else {
@@ -109,7 +106,6 @@ func (w *lastGoodWriter) writeBase(s *state.State) error {
 	}
 	w.saved = s
 	w.baseSize = size
-	w.hasJournal.Store(false)
 	return nil
 }
 
@@ -145,7 +141,7 @@ func readLastGood(h host.Host, dir string, base io.Reader) (*state.State, error)
 }
 
 // applyJournal applies the records of a journal to its base. It stops at a record that a crash has damaged, and at one that follows
-// another state: a crash or an older binary may have left the journal of an earlier base. It fails only with state.ErrNewerFormat.
+// another state: a crash may have left the journal of an earlier base. It fails only with state.ErrNewerFormat.
 func applyJournal(s *state.State, journal []byte) (*state.State, error) {
 	rest, isJournal := bytes.CutPrefix(journal, []byte(journalHeader))
 	for isJournal && len(rest) >= recordHeaderSize {

@@ -94,7 +94,7 @@ func TestDamagedOrOutdatedJournalIsIgnored(t *testing.T) {
 	s.checkLoaded(2)
 
 	s.must(s.writer.writeBase(withDocument(s.state, "c", 100)))
-	s.must(os.WriteFile(path, journal, 0o600)) // an older binary leaves it
+	s.must(os.WriteFile(path, journal, 0o600)) // a crash leaves it
 	s.checkLoaded(4)
 }
 

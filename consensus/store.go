@@ -81,7 +81,7 @@ func (o *Options) openStore() (closableStore, raft.SnapshotStore, error) {
 		err = preallocate(o.Host, o.storePath(), minStoreSize)
 	}
 	if err == nil {
-		err = catchPanic(store.deleteEntriesBeforeGap)
+		err = catchPanic(func() error { return deleteEntriesBeforeGap(store) })
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("open %s: %w", o.storePath(), err), db.Close())
@@ -196,9 +196,8 @@ func checkBolt(path string, snapshotIndex uint64) error {
 	return errors.Join(checkLog(s, snapshotIndex), s.Close())
 }
 
-// checkLog verifies that every Raft log entry can be read. Entries up to snapshotIndex may be missing, since earlier
-// releases left a gap in the log after installing a snapshot. An entry from a newer weir version does not count as
-// corrupt.
+// checkLog verifies that every Raft log entry can be read. Entries up to snapshotIndex may be missing; see
+// deleteEntriesBeforeGap. An entry from a newer weir version does not count as corrupt.
 func checkLog(s raft.LogStore, snapshotIndex uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {

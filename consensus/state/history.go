@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Note is a human-readable annotation of a command. It is stored in the log entry's extensions, which older binaries
-// ignore.
+// Note is a human-readable annotation of a command. It is stored in the log entry's extensions, so it needs no feature
+// level.
 type Note struct {
 	Reason string `json:"why,omitempty"`
 	Server string `json:"server,omitempty"` // name of the changed upstream server, kept in case it is later removed from the configuration

@@ -144,8 +144,7 @@ func (c *RemoveNode) apply(d *draftState) *rejection {
 	return nil
 }
 
-// maxRemovedNodes limits the removed nodes in the node table. Their entries keep them from joining again with their old data. Older
-// binaries keep all, which makes a difference only if a node returns that this many others have followed.
+// maxRemovedNodes limits the removed nodes in the node table. Their entries keep them from joining again with their old data.
 const maxRemovedNodes = 1000
 
 func (d *draftState) dropOldestRemovedNodes() {
