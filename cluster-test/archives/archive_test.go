@@ -7,6 +7,10 @@
 //	SITE/weir.backup   a backup of that data
 //	SITE/n1, n2, n3    the prefix of each node: configuration, data directory, state files and cache
 //
+// The sites "zoneless-*" have runtime changes of an upstream that has lost its zone, which were inactive in 0.1.0. "odd-text" has a
+// shared configuration with CR line ends and an invalid, unused oidc_provider. "upgraded" went from 0.1.0 to 0.3.0. sites_test.go
+// describes the others. All keys and tokens were made for these archives.
+//
 // The data holds addresses and expiry times. The test therefore runs on simulated machines with the recorded addresses and clock.
 package archives
 

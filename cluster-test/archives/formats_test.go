@@ -69,7 +69,7 @@ func TestArchivesHaveEveryStoredFormat(t *testing.T) {
 		}
 		switch {
 		case !isArchived && !isExcused:
-			t.Errorf(`no archive has %q: let a site of sites_test.go store it, and list it in formatsInNoArchive as "new in VERSION"`, format)
+			t.Errorf(`no archive has %q: store it in sites_test.go, and list it in formatsInNoArchive as "new in VERSION"`, format)
 		case isArchived && reason != "":
 			t.Errorf("an archive has %q: delete it from formatsInNoArchive", format)
 		}

@@ -63,6 +63,11 @@ type openedSite struct {
 func openSite(t *testing.T, files site) *openedSite {
 	s := &openedSite{}
 	must(t, json.Unmarshal(files[reportFile].data, &s.report))
+	for route := range s.report.Responses[0] {
+		if !slices.ContainsFunc(comparisons(), func(c comparison) bool { return c.route == route }) {
+			t.Errorf("nothing is compared with the recorded %s", route)
+		}
+	}
 	time.Sleep(time.Until(s.report.StoppedAt))
 	t.Cleanup(func() { time.Sleep(5 * time.Minute) }) // goroutines may outlive their node
 
@@ -168,7 +173,8 @@ func (s *openedSite) checkWritesAndRestart() {
 
 // checkJoinTokens lets a new machine redeem each token.
 func (s *openedSite) checkJoinTokens() {
-	const conf = "error_log error.log notice; pid weir.pid; events {}\nshared_config { write files; }\n" + consulBlock + "http { access_log off; }\n"
+	const conf = "error_log error.log notice; pid weir.pid; events {}\n" + consulBlock +
+		"shared_config { write files; }\nhttp { access_log off; }\n"
 	for _, token := range s.report.JoinTokens {
 		n := s.AddNode()
 		n.WriteFile("weir.conf", conf)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,56 +23,53 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/internal/testing/process"
+	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/registry"
+	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/control"
 )
 
-// The releases, from the oldest to the newest.
+// The environment of the test within its namespaces.
 const (
-	first = iota
-	second
-	third
-	fourth
-	release020
-	release030
+	archiveVariable = "WEIR_ARCHIVE_PATH"
+	weirVariable    = "WEIR_ARCHIVE_WEIR"
+	pebbleVariable  = "WEIR_ARCHIVE_PEBBLE"
 )
 
-func releaseNames() []string {
-	return []string{"0.1.0-ff70aba", "0.1.0-262c154", "0.1.0-c16165d", "0.1.0-983fe817", "0.2.0", "0.3.0"}
-}
-
-// TestRecordArchive records the archive $WEIR_ARCHIVE with the binary $WEIR_ARCHIVE_BINARY and the CA $WEIR_ARCHIVE_PEBBLE. Builds
-// without version 2 of the API are queried with the commands of $WEIR_ARCHIVE_CLIENT, which convert the responses.
+// TestRecordArchive records the archive of the working tree's version. It needs unshare, ip, and root or user namespaces.
 func TestRecordArchive(t *testing.T) {
-	name := os.Getenv("WEIR_ARCHIVE")
-	if name == "" {
-		t.Skip("records the archive of a release")
-	}
+	program.SkipUnlessArchiving(t)
 	testtier.Slow(t)
-	path := filepath.Join("testdata", name+archiveSuffix)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("%s exists, and an archive is never recorded again", path)
-	}
-	if os.Getenv("WEIR_ARCHIVE_ISOLATED") == "" {
-		rerunInNamespaces(t)
+	path := os.Getenv(archiveVariable)
+	if path == "" {
+		recordInNamespaces(t)
 		return
 	}
 	createNetwork(t)
-	r := &recorder{t: t, dir: "/run/sites", binary: os.Getenv("WEIR_ARCHIVE_BINARY"), release: slices.Index(releaseNames(), name)}
+	r := &recorder{t: t, dir: "/run/sites", binary: os.Getenv(weirVariable)}
 	r.startServices()
 	r.recordSites()
 	writeArchive(t, r.dir, path)
 }
 
-// rerunInNamespaces runs the test with a network, mounts and processes of its own. The shell reaps the process of an upgrade.
-func rerunInNamespaces(t *testing.T) {
+// recordInNamespaces runs the test again with a network, mounts and processes of its own.
+func recordInNamespaces(t *testing.T) {
+	weir := testbuild.Weir(t)
+	banner, err := exec.Command(weir, "-v").CombinedOutput()
+	must(t, err)
+	path := filepath.Join("testdata", regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))+archiveSuffix)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		t.Fatalf("%s exists, and an archive is never recorded again", path)
+	}
+	const reaper = `"$@"; exit $?` // the shell adopts the new process of an upgrade
 	cmd := exec.Command("unshare", "--map-root-user", "--net", "--mount", "--pid", "--mount-proc", "--kill-child",
-		"sh", "-c", `"$@"; exit $?`, "sh", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
-	cmd.Env = append(os.Environ(), "WEIR_ARCHIVE_ISOLATED=1")
+		"sh", "-c", reaper, "sh", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=10m")
+	cmd.Env = append(os.Environ(), archiveVariable+"="+path, weirVariable+"="+weir, pebbleVariable+"="+testbuild.Tool(t, "pebble"))
 	if output, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
+	fmt.Println("recorded", path)
 }
 
 // createNetwork connects a network namespace for each node to a bridge, which has the addresses of the gateway and the services.
@@ -99,20 +97,9 @@ type recorder struct {
 	t        *testing.T
 	dir      string
 	binary   string
-	release  int
 	dns      *dnstest.Server
 	provider *oidctest.Server
 	caFile   string // the certificate of the ACME server
-}
-
-func (r *recorder) since(release int) bool { return r.release >= release }
-
-// from returns text if the release is new enough.
-func (r *recorder) from(release int, text string) string {
-	if r.since(release) {
-		return text
-	}
-	return ""
 }
 
 func (r *recorder) startServices() {
@@ -132,12 +119,13 @@ func (r *recorder) startServices() {
 	dir := t.TempDir()
 	r.writeKeyPair(dir, "pebble", servicesAddr)
 	r.caFile = filepath.Join(dir, "pebble.crt")
-	conf := fmt.Sprintf(`{"pebble": {"listenAddress": "%s:14000", "certificate": %q, "privateKey": %q, "httpPort": 80, "tlsPort": 443,
-		"keyAlgorithm": "ecdsa", "profiles": {"default": {"validityPeriod": 7776000}}}}`, servicesAddr, r.caFile, filepath.Join(dir, "pebble.key"))
+	const format = `{"pebble": {"listenAddress": "%s:14000", "certificate": %q, "privateKey": %q, "httpPort": 80, "tlsPort": 443,
+		"keyAlgorithm": "ecdsa", "profiles": {"default": {"validityPeriod": 7776000}}}}`
+	conf := fmt.Sprintf(format, servicesAddr, r.caFile, filepath.Join(dir, "pebble.key"))
 	must(t, os.WriteFile(filepath.Join(dir, "pebble.json"), []byte(conf), 0o600))
 	pebble, err := process.Start(process.Options{
 		Name:    "pebble",
-		Program: os.Getenv("WEIR_ARCHIVE_PEBBLE"),
+		Program: os.Getenv(pebbleVariable),
 		Args:    []string{"-config", filepath.Join(dir, "pebble.json"), "-dnsserver", servicesAddr + ":53"},
 		Env:     []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"},
 		LogFile: filepath.Join(dir, "output"),
@@ -242,45 +230,17 @@ func (s *liveSite) takeReport() {
 	time.Sleep(3 * time.Second) // the nodes save their state, events and audit entries in the background
 	for i, n := range s.nodes {
 		responses := map[string]json.RawMessage{}
-		for _, route := range reportedRoutes() {
-			if i > 0 && route != "/status" {
+		for _, c := range comparisons() {
+			if i > 0 && !c.isPerNode {
 				continue
 			}
-			if response, err := n.queryAnyVersion(route); err == nil {
-				responses[route] = response
+			if response, err := n.query(c.route); err == nil {
+				responses[c.route] = response
 			}
 		}
 		s.report.Responses = append(s.report.Responses, responses)
 	}
-	if s.since(third) {
-		s.nodes[0].weir("backup", filepath.Join(s.dir, backupFile))
-	}
-}
-
-func reportedRoutes() []string {
-	return []string{
-		"/status", "/nodes", "/key-rings", "/upstreams", "/overrides", "/changes", "/rolls", "/upstreams/rolled/roll", "/releases",
-		"/keyval-entries", "/keyval-changes", "/certificates?local=true", "/on-demand-certificates", "/local-ca", "/config",
-		"/config/versions/1", "/config/versions/2", "/config/versions/0", "/secrets", "/cluster/join-tokens", "/cluster/identity",
-		"/tokens", "/trace", "/audit", "/history", "/history/events",
-	}
-}
-
-func (n *liveNode) queryAnyVersion(route string) (json.RawMessage, error) {
-	if n.site.since(fourth) {
-		return n.query(route)
-	}
-	command, ok := map[string]string{
-		"/status": "cluster status", "/nodes": "cluster members", "/upstreams": "upstream list", "/changes": "upstream history",
-		"/releases": "release status", "/keyval-entries": "keyval list", "/keyval-changes": "keyval history",
-		"/certificates?local=true": "cert list", "/config": "config status", "/config/versions/1": "config show 1",
-		"/config/versions/2": "config show 2", "/config/versions/0": "config show",
-	}[route]
-	if !ok {
-		return nil, errors.ErrUnsupported
-	}
-	args := append(strings.Fields(command), "-o", "json", "--socket", n.path("data/control.sock"))
-	return exec.Command(os.Getenv("WEIR_ARCHIVE_CLIENT"), args...).Output()
+	s.nodes[0].weir("backup", filepath.Join(s.dir, backupFile))
 }
 
 func (n *liveNode) path(name string) string { return filepath.Join(n.prefix, name) }
@@ -291,7 +251,8 @@ func (n *liveNode) writeFile(name, text string) {
 
 // writeConf writes weir.conf. Its paths are relative, so that the directory can move.
 func (n *liveNode) writeConf(text string) {
-	n.writeFile("weir.conf", "worker_processes 1; worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}\n"+text+"\n")
+	const main = "worker_processes 1; worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}\n"
+	n.writeFile("weir.conf", main+text+"\n")
 }
 
 // clusterBlock returns a cluster block with further directives.
@@ -311,9 +272,6 @@ func (n *liveNode) command(args ...string) *exec.Cmd {
 }
 
 func (n *liveNode) tryWeir(args ...string) (string, error) {
-	if i := slices.Index(args, "--reason"); i >= 0 && !n.site.since(fourth) {
-		args = slices.Replace(slices.Clone(args), i, i+1, "--why")
-	}
 	var stderr strings.Builder
 	cmd := n.command(args...)
 	cmd.Stderr = &stderr
@@ -389,7 +347,7 @@ func (n *liveNode) awaitVoters(want int) (clusterID string) {
 	n.site.t.Helper()
 	var status nodeStatus
 	n.site.await("the voters of "+n.name, func() error {
-		text, err := n.queryAnyVersion("/status")
+		text, err := n.query("/status")
 		if err == nil {
 			err = json.Unmarshal(text, &status)
 		}

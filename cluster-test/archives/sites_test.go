@@ -16,20 +16,12 @@ import (
 	"github.com/weir-lb/weir/internal/testing/registry"
 )
 
+// recordSites records all sites. A new stored format needs a step in one of them that stores it, and a probe or a comparison.
 func (r *recorder) recordSites() {
 	r.record("cluster", 3, (*liveSite).writeCluster)
 	r.record("standalone", 1, (*liveSite).writeStandalone)
-	r.record("zoneless-standalone", 1, (*liveSite).writeWithoutZone)
-	r.record("zoneless-cluster", 3, (*liveSite).writeWithoutZone)
-	if r.since(third) {
-		r.record("odd-text", 1, (*liveSite).writeOddText)
-	}
-	if r.since(fourth) {
-		r.record("founder", 1, (*liveSite).writeFounder)
-	}
-	if r.since(release030) {
-		r.record("upgraded", 1, (*liveSite).writeUpgraded)
-	}
+	r.record("plain-cluster", 3, (*liveSite).writePlainCluster)
+	r.record("founder", 1, (*liveSite).writeFounder)
 }
 
 // servers returns a server line for each letter of names.
@@ -69,46 +61,35 @@ func (r *recorder) setSRV(backends string) {
 
 const consulBlock = "discovery consul { address http://" + servicesAddr + ":8500; }\n"
 
-// mainConf returns the main directives that a standalone node and a cluster share.
-func (s *liveSite) mainConf() string {
-	return s.from(third, consulBlock) +
-		s.from(fourth, "api_listen 7948;\n") + s.from(release030, "notify /bin/true;\n")
-}
+// mainConf has the main directives that a standalone node and a cluster share.
+const mainConf = consulBlock + "api_listen 7948;\nnotify /bin/true;\n"
 
 // httpBlock returns the http block that a standalone node and a cluster share, with further directives and locations.
-func (s *liveSite) httpBlock(directives, locations string) string {
-	text := "http {\naccess_log off;\nresolver " + servicesAddr + s.from(release030, " search=test") + ";\n" +
-		"proxy_cache_path files/cache levels=1:2 keys_zone=pages:1m inactive=1d;\n" +
-		upstream("app", servers("abc")+"sticky cookie srv path=/ expires=1d; ") +
+func httpBlock(directives, locations string) string {
+	upstreams := upstream("app", servers("abc")+"sticky cookie srv path=/ expires=1d; ") +
 		upstream("edited", servers("abc")) +
 		upstream("stored", "state files/stored.state; ") +
-		upstream("single", servers("a"))
-	locations += proxyTo("app", "edited", "stored") + `location /api/ { api write=on; }
-location /cached/ { proxy_pass http://single; proxy_cache pages; proxy_cache_valid 200 1d; }
-location /cached/keyed/ { proxy_pass http://single; proxy_cache pages; proxy_cache_valid 200 1d; proxy_cache_key $host$uri; }
-`
-	if s.since(second) {
-		text += `keyval_zone zone=local:64k state=files/local.json; keyval $arg_key $local zone=local;
+		upstream("single", servers("a")) +
+		upstream("flaky", servers("abf")+"outlier_detection time=1h max_time=1h min_requests=10 latency=off; ") +
+		upstream("blue", servers("a")) + upstream("green", servers("b")) +
+		upstream("stable", servers("a")) + upstream("canary", servers("b")) +
+		upstream("paused", servers("a")) + upstream("next", servers("b")) +
+		upstream("rolled", servers("de"))
+	return `http {
+access_log off;
+resolver ` + servicesAddr + ` search=test;
+proxy_cache_path files/cache levels=1:2 keys_zone=pages:1m inactive=1d;
+keyval_zone zone=local:64k state=files/local.json; keyval $arg_key $local zone=local;
 keyval_zone zone=expiring:64k state=files/expiring.json timeout=1d; keyval $arg_key $expiring zone=expiring;
 keyval_zone zone=shared:64k state=files/shared.json timeout=1d sync; keyval $arg_key $shared zone=shared;
-`
-		locations += `location /keyval { return 200 "from keyval $local/$expiring/$shared"; }` + "\n"
-	}
-	if s.since(third) {
-		text += upstream("flaky", servers("abf")+"outlier_detection time=1h max_time=1h min_requests=10 latency=off; ") +
-			upstream("blue", servers("a")) + upstream("green", servers("b")) +
-			upstream("stable", servers("a")) + upstream("canary", servers("b")) +
-			upstream("paused", servers("a")) + upstream("next", servers("b"))
-		locations += proxyTo("flaky", "blue", "stable", "paused")
-	}
-	if s.since(fourth) {
-		locations += "location /tokens/api/ { api tokens=on; }\n"
-	}
-	if s.since(release020) {
-		text += upstream("rolled", servers("de"))
-		locations += proxyTo("rolled")
-	}
-	return text + directives + "server {\nlisten 80;\n" + locations + "}\n}\n"
+` + upstreams + directives + `server {
+listen 80;
+location /api/ { api write=on; }
+location /tokens/api/ { api tokens=on; }
+location /keyval { return 200 "from keyval $local/$expiring/$shared"; }
+location /cached/ { proxy_pass http://single; proxy_cache pages; proxy_cache_valid 200 1d; }
+location /cached/keyed/ { proxy_pass http://single; proxy_cache pages; proxy_cache_valid 200 1d; proxy_cache_key $host$uri; }
+` + proxyTo("app", "edited", "stored", "flaky", "blue", "stable", "paused", "rolled") + locations + "}\n}\n"
 }
 
 // tlsServer returns a server with a certificate.
@@ -130,12 +111,10 @@ func (s *liveSite) changeServers() {
 	n.weir("upstream", "down", "edited", backendAddr("b"), "--reason", "a new disk")
 	n.retryWeir("upstream", "add", "stored", backendAddr("c"), "weight=2")
 	s.addStickyProbes("the first key")
-	if s.since(second) {
-		for _, zone := range []string{"local", "expiring", "shared"} {
-			n.changeKeyvals("POST", zone, `{"kept":"1"}`)
-			n.changeKeyvals("POST", zone, `{"edited":"1"}`)
-			n.changeKeyvals("POST", zone, `{"deleted":"1"}`)
-		}
+	for _, zone := range []string{"local", "expiring", "shared"} {
+		n.changeKeyvals("POST", zone, `{"kept":"1"}`)
+		n.changeKeyvals("POST", zone, `{"edited":"1"}`)
+		n.changeKeyvals("POST", zone, `{"deleted":"1"}`)
 	}
 }
 
@@ -152,11 +131,9 @@ func (s *liveSite) changeServersAgain() {
 	s.addProbe(probe{Name: "a drained server", Path: "/app"}, "from a, from b")
 	s.awaitResult("/stored", "from b, from c")
 	s.addProbe(probe{Name: "a state file", Path: "/stored"}, "from b, from c")
-	if s.since(second) {
-		for _, zone := range []string{"local", "expiring", "shared"} {
-			n.changeKeyvals("PATCH", zone, `{"edited":"é \"2\""}`)
-			n.changeKeyvals("PATCH", zone, `{"deleted":null}`)
-		}
+	for _, zone := range []string{"local", "expiring", "shared"} {
+		n.changeKeyvals("PATCH", zone, `{"edited":"é \"2\""}`)
+		n.changeKeyvals("PATCH", zone, `{"deleted":null}`)
 	}
 }
 
@@ -184,9 +161,6 @@ func (s *liveSite) useFeatures() {
 		s.fillCache(path)
 		s.addProbe(probe{Name: "a cached response", Path: path, NotInBackup: true}, cachedWhileRecording)
 	}
-	if !s.since(third) {
-		return
-	}
 	n.weir("keyval", "set", "shared", "blocked", "yes", "--ttl", "12h", "--reason", "abuse")
 	s.addProbe(probe{Name: "a key-value entry", Path: "/keyval?key=blocked"}, "//yes")
 	n.weir("release", "start", "blue", "--to", "green", "--steps", "50,100", "--interval", "10h", "--reason", "version 2")
@@ -196,18 +170,14 @@ func (s *liveSite) useFeatures() {
 	s.addProbe(probe{Name: "a promoted release", Path: "/blue"}, "from b")
 	n.weir("release", "start", "paused", "--to", "next", "--steps", "10,100", "--interval", "10h")
 	n.weir("release", "pause", "paused")
-	n.weir(strings.Fields("release start stable --to canary --steps 25,100 --interval 10h" + s.from(release020, " --until-idle 1h"))...)
+	n.weir("release", "start", "stable", "--to", "canary", "--steps", "25,100", "--interval", "10h", "--until-idle", "1h")
 	s.awaitAnyResponse("/stable")
 	s.awaitResult("/flaky", "from a, from b")
 	s.addProbe(probe{Name: "an ejected server", Path: "/flaky", NotInBackup: true}, "from a, from b")
-	if s.since(fourth) {
-		s.createTokens()
-		n.weir("cluster", "identity")
-	}
-	if s.since(release020) {
-		n.weir("trace", "start", "--path", "/app", "--for", "24h")
-		n.weir("upstream", "roll", "rolled", "--until-idle", "1s", "--", "true")
-	}
+	s.createTokens()
+	n.weir("cluster", "identity")
+	n.weir("trace", "start", "--path", "/app", "--for", "24h")
+	n.weir("upstream", "roll", "rolled", "--until-idle", "1s", "--", "true")
 }
 
 func (s *liveSite) awaitAnyResponse(path string) {
@@ -221,7 +191,8 @@ func (s *liveSite) createTokens() {
 	n := s.nodes[0]
 	withToken := func(name, role string) probe {
 		token := n.weir("token", "create", name, "--role", role, "--expires", "30d")
-		return probe{Name: "the token " + name, Path: "/tokens/api/weir/2/key-rings", Header: map[string]string{"Authorization": "Bearer " + token}}
+		header := map[string]string{"Authorization": "Bearer " + token}
+		return probe{Name: "the token " + name, Path: "/tokens/api/weir/2/key-rings", Header: header}
 	}
 	s.addProbe(withToken("ci", "admin"), "status 200")
 	revoked := withToken("leaked", "viewer")
@@ -255,30 +226,24 @@ func (s *liveSite) awaitDocument(prefix string) {
 func (s *liveSite) writeStandalone() {
 	n := s.nodes[0]
 	n.writeStateFile()
-	n.writeConf("data data;\n" + s.mainConf() + s.httpBlock("", ""))
+	n.writeConf("data data;\n" + mainConf + httpBlock("", ""))
 	n.start()
 	s.changeServers()
-	if s.since(third) {
-		early := s.t.TempDir() + "/early.backup"
-		n.weir("backup", early)
-		n.weir("upstream", "remove", "edited", backendAddr("d"))
-		n.weir("restore", early)
-		s.addCertificate()
-		directives := tlsServer("added.test", "ssl_certificate managed:added;") + s.from(fourth, tlsServer("localhost", "ssl_certificate auto;"))
-		n.writeConf("data data;\n" + s.mainConf() + s.httpBlock(directives, ""))
-		n.weir("-s", "reload")
-		s.addCertificateProbe("an added certificate", "added.test")
-	}
-	if s.since(fourth) {
-		s.awaitDocument("cert/pair/localhost")
-		s.addProbe(probe{Name: "a certificate of the local CA", ServerName: "localhost", NotInBackup: true}, "") // a newer one stays
-	}
+	early := s.t.TempDir() + "/early.backup"
+	n.weir("backup", early)
+	n.weir("upstream", "remove", "edited", backendAddr("d"))
+	n.weir("restore", early)
+	s.addCertificate()
+	directives := tlsServer("added.test", "ssl_certificate managed:added;") + tlsServer("localhost", "ssl_certificate auto;")
+	n.writeConf("data data;\n" + mainConf + httpBlock(directives, ""))
+	n.weir("-s", "reload")
+	s.addCertificateProbe("an added certificate", "added.test")
+	s.awaitDocument("cert/pair/localhost")
+	s.addProbe(probe{Name: "a certificate of the local CA", ServerName: "localhost", NotInBackup: true}, "") // a newer one stays
 	s.changeServersAgain()
 	s.useFeatures()
-	if s.since(second) {
-		for _, key := range []string{"kept", "edited", "deleted"} {
-			s.addProbe(probe{Name: "a key-value entry", Path: "/keyval?key=" + key}, "from keyval")
-		}
+	for _, key := range []string{"kept", "edited", "deleted"} {
+		s.addProbe(probe{Name: "a key-value entry", Path: "/keyval?key=" + key}, "from keyval")
 	}
 	s.takeReport()
 	n.stop(syscall.SIGQUIT)
@@ -286,29 +251,29 @@ func (s *liveSite) writeStandalone() {
 
 // clusterHTTP returns a version of the cluster's http block. The first has no certificates, and the third orders some that it cannot get.
 func (s *liveSite) clusterHTTP(version int) string {
-	directives := upstream("resolved", "server app.test service=http resolve; "+
-		s.from(release020, "drain_removed 1h; sticky cookie res path=/; ")) + s.from(third, upstream("consul", "server web discovery=consul; ")) +
-		s.from(release030, upstream("searched", "server backend:8004 resolve; "))
-	locations := proxyTo("resolved") + s.from(third, proxyTo("consul")) + s.from(release030, proxyTo("searched"))
-	if version == 1 || !s.since(third) {
-		return s.httpBlock(directives, locations)
+	directives := upstream("resolved", "server app.test service=http resolve; drain_removed 1h; sticky cookie res path=/; ") +
+		upstream("consul", "server web discovery=consul; ") +
+		upstream("searched", "server backend:8004 resolve; ")
+	locations := proxyTo("resolved", "consul", "searched")
+	if version == 1 {
+		return httpBlock(directives, locations)
 	}
 	changing := "ssl_certificate previous.crt; ssl_certificate_key previous.key;"
 	if version == 3 {
 		changing = "ssl_certificate auto;"
 	}
-	directives += "acme_issuer pebble { uri https://" + servicesAddr + ":14000/dir; ssl_trusted_certificate pebble.crt; " +
-		"accept_terms_of_service; challenge http-01; }\n" +
-		tlsServer("added.test", "ssl_certificate managed:added;") + tlsServer("acme.test", "ssl_certificate auto;") +
-		tlsServer("hanging.test", changing) + s.from(release030, tlsServer("partial.test gone.test", changing))
-	if s.since(fourth) {
-		directives += "keyval_zone zone=customers:64k sync;\nserver { listen 443 ssl default_server; acme_on_demand zone=customers wait=5s; }\n" +
-			fmt.Sprintf("oidc_provider idp { issuer %s; client_id %s; client_secret %q; ssl_trusted_certificate provider.crt; logout_uri /logout; }\n",
-				s.provider.Issuer, oidctest.ClientID, oidctest.ClientSecret)
-		locations += "location /secret { proxy_pass http://single; proxy_set_header X-Value $secret_api_key; }\n" +
-			"location /private { auth_oidc idp; proxy_pass http://single; proxy_set_header X-Value $oidc_claim_sub; }\n"
-	}
-	return s.httpBlock(directives, locations)
+	directives += fmt.Sprintf(`acme_issuer pebble {
+uri https://%s:14000/dir; ssl_trusted_certificate pebble.crt; accept_terms_of_service; challenge http-01;
+}
+oidc_provider idp { issuer %s; client_id %s; client_secret %q; ssl_trusted_certificate provider.crt; logout_uri /logout; }
+keyval_zone zone=customers:64k sync;
+server { listen 443 ssl default_server; acme_on_demand zone=customers wait=5s; }
+`, servicesAddr, s.provider.Issuer, oidctest.ClientID, oidctest.ClientSecret)
+	directives += tlsServer("added.test", "ssl_certificate managed:added;") + tlsServer("acme.test", "ssl_certificate auto;") +
+		tlsServer("hanging.test", changing) + tlsServer("partial.test gone.test", changing)
+	locations += "location /secret { proxy_pass http://single; proxy_set_header X-Value $secret_api_key; }\n" +
+		"location /private { auth_oidc idp; proxy_pass http://single; proxy_set_header X-Value $oidc_claim_sub; }\n"
+	return httpBlock(directives, locations)
 }
 
 // apply rolls out a version of the shared configuration from a directory.
@@ -341,44 +306,28 @@ func (s *liveSite) writeCluster() {
 	}
 	for _, n := range s.nodes {
 		n.writeStateFile()
-		http := "shared_config { write files; }\nhttp { access_log off; server { listen 80; } }"
-		if !s.since(third) {
-			http = s.clusterHTTP(1)
-		}
-		n.writeConf(n.clusterBlock("join 10.77.0.3:7946 10.77.0.4:7946 10.77.0.5:7946; expect 3; "+s.from(second, "address 10.77.0.200/24;")) +
-			s.mainConf() + http)
+		cluster := n.clusterBlock("join 10.77.0.3:7946 10.77.0.4:7946 10.77.0.5:7946; expect 3; address 10.77.0.200/24;")
+		n.writeConf(cluster + mainConf + "shared_config { write files; }\nhttp { access_log off; server { listen 80; } }")
 	}
 	s.startAll()
 	checkout := s.newCheckout()
-	if s.since(third) {
-		s.apply(checkout, s.clusterHTTP(1), "the first version")
-		s.addCertificate()
-	}
+	s.apply(checkout, s.clusterHTTP(1), "the first version")
+	s.addCertificate()
 	s.changeServers()
 	s.awaitResult("/resolved", "from a, from b, from c")
 	s.replaceFollowers()
 
 	s.changeServersAgain()
 	n.weir("cluster", "keys", "rotate", "sticky")
-	if s.since(third) {
-		s.useSharedConfiguration(checkout)
-	}
+	s.useSharedConfiguration(checkout)
 	s.useFeatures()
 	s.changeDiscoveredServers()
 	s.addStickyProbes("the second key")
-	if s.since(second) {
-		s.addProbe(probe{Name: "a key-value entry", Path: "/keyval?key=deleted"}, "from keyval //")
-	}
-	var loggedOut probe
-	if s.since(fourth) {
-		s.addProbe(s.logIn("ann"), "from a ann")
-		loggedOut = s.logIn("bob")
-		s.report.JoinTokens = append(s.report.JoinTokens, n.weir("cluster", "token", "--expires", "1h"))
-	}
-	if s.since(third) {
-		s.report.JoinTokens = append(s.report.JoinTokens, n.weir("cluster", "token"))
-		s.leaveOrdersUnfinished(checkout)
-	}
+	s.addProbe(probe{Name: "a key-value entry", Path: "/keyval?key=deleted"}, "from keyval //")
+	s.addProbe(s.logIn("ann"), "from a ann")
+	loggedOut := s.logIn("bob")
+	s.report.JoinTokens = []string{n.weir("cluster", "token", "--expires", "1h"), n.weir("cluster", "token")}
+	s.leaveOrdersUnfinished(checkout)
 	s.takeReport()
 	s.killOneByOne(loggedOut)
 }
@@ -404,7 +353,7 @@ func (s *liveSite) replaceFollowers() {
 	survivor.retryWeir("cluster", "recover", "--cluster-id", id)
 	survivor.awaitVoters(1)
 	for _, n := range s.nodes[1:] {
-		_, _ = survivor.tryWeir("cluster", "remove", n.name) // the recovery of newer releases has done that
+		survivor.retryWeir("cluster", "remove", n.name)
 	}
 	for _, n := range s.nodes[1:] {
 		n.start()
@@ -417,51 +366,39 @@ func (s *liveSite) replaceFollowers() {
 // useSharedConfiguration stores a secret, certificates and versions, one of which it rolls back.
 func (s *liveSite) useSharedConfiguration(checkout string) {
 	n := s.nodes[0]
-	if s.since(fourth) {
-		must(s.t, os.WriteFile(checkout+"/value", []byte("s3cret"), 0o600))
-		n.retryWeir("secret", "set", "api_key", "--file", checkout+"/value")
-	}
+	must(s.t, os.WriteFile(checkout+"/value", []byte("s3cret"), 0o600))
+	n.retryWeir("secret", "set", "api_key", "--file", checkout+"/value")
 	s.apply(checkout, s.clusterHTTP(2), "certificates")
 	s.apply(checkout, s.clusterHTTP(2)+"# a mistake\n", "a mistake")
 	n.weir("config", "rollback")
 	s.addCertificateProbe("an added certificate", "added.test")
 	s.awaitDocument("cert/pair/acme.test")
-	if s.since(release020) {
-		revoked, err := n.certificateHash("acme.test")
-		must(s.t, err)
-		n.weir("cert", "revoke", "acme.test")
-		s.await("a new certificate", func() error {
-			hash, err := n.certificateHash("acme.test")
-			if hash == revoked {
-				return errors.New("the revoked one is served")
-			}
-			return err
-		})
-	}
+	revoked, err := n.certificateHash("acme.test")
+	must(s.t, err)
+	n.weir("cert", "revoke", "acme.test")
+	s.await("a new certificate", func() error {
+		hash, err := n.certificateHash("acme.test")
+		if hash == revoked {
+			return errors.New("the revoked one is served")
+		}
+		return err
+	})
 	s.addCertificateProbe("a certificate from ACME", "acme.test")
-	if s.since(fourth) {
-		s.addProbe(probe{Name: "a stored secret", Path: "/secret"}, "from a s3cret")
-		n.weir("keyval", "set", "customers", "customer.test", "1")
-		n.weir("keyval", "set", "customers", "hanging-customer.test", "1")
-		s.addCertificateProbe("an on-demand certificate", "customer.test")
-	}
+	s.addProbe(probe{Name: "a stored secret", Path: "/secret"}, "from a s3cret")
+	n.weir("keyval", "set", "customers", "customer.test", "1")
+	n.weir("keyval", "set", "customers", "hanging-customer.test", "1")
+	s.addCertificateProbe("an on-demand certificate", "customer.test")
 }
 
 // changeDiscoveredServers leaves servers that only the stored state knows once DNS and Consul are gone.
 func (s *liveSite) changeDiscoveredServers() {
 	s.setSRV("abd")
 	s.awaitResult("/resolved", "from a, from b, from d")
-	want := "from a, from b, from d"
-	if s.since(third) {
-		s.nodes[0].weir("upstream", "down", "resolved", backendAddr("a"), "--reason", "one address")
-		want = "from b, from d"
-		s.awaitResult("/resolved", want)
-		s.addProbe(probe{Name: "servers from Consul", Path: "/consul", NotInBackup: true}, "from b, from c")
-	}
-	s.addProbe(probe{Name: "servers from DNS", Path: "/resolved", NotInBackup: true}, want)
-	if s.since(release030) {
-		s.addProbe(probe{Name: "a name in a search domain", Path: "/searched", NotInBackup: true}, "from d")
-	}
+	s.nodes[0].weir("upstream", "down", "resolved", backendAddr("a"), "--reason", "one address")
+	s.awaitResult("/resolved", "from b, from d")
+	s.addProbe(probe{Name: "servers from Consul", Path: "/consul", NotInBackup: true}, "from b, from c")
+	s.addProbe(probe{Name: "servers from DNS", Path: "/resolved", NotInBackup: true}, "from b, from d")
+	s.addProbe(probe{Name: "a name in a search domain", Path: "/searched", NotInBackup: true}, "from d")
 }
 
 // logIn returns a probe with the cookies of a new OpenID Connect session.
@@ -481,16 +418,12 @@ func (s *liveSite) logIn(user string) probe {
 func (s *liveSite) leaveOrdersUnfinished(checkout string) {
 	n := s.nodes[0]
 	s.apply(checkout, s.clusterHTTP(3), "more automatic certificates")
-	if s.since(release030) {
-		s.awaitDocument("cert/pair/gone.test")
-		s.addCertificateProbe("a partial certificate", "partial.test")
-		s.addCertificateProbe("the certificate that a partial one retains", "gone.test")
-	}
-	if s.since(fourth) {
-		s.awaitDocument("cert/previous/hanging.test")
-		s.addProbe(probe{Name: "a previous certificate", ServerName: "hanging.test", NotInBackup: true}, "")
-		_, _ = n.certificateHash("hanging-customer.test") // it fails, and leaves a request
-	}
+	s.awaitDocument("cert/pair/gone.test")
+	s.addCertificateProbe("a partial certificate", "partial.test")
+	s.addCertificateProbe("the certificate that a partial one retains", "gone.test")
+	s.awaitDocument("cert/previous/hanging.test")
+	s.addProbe(probe{Name: "a previous certificate", ServerName: "hanging.test", NotInBackup: true}, "")
+	_, _ = n.certificateHash("hanging-customer.test") // it fails, and leaves a request
 	s.awaitDocument("acme/order/hanging.test")
 	go n.tryWeir("cert", "renew", "hanging.test") //nolint:errcheck // it waits until the node is killed
 }
@@ -498,77 +431,41 @@ func (s *liveSite) leaveOrdersUnfinished(checkout string) {
 // killOneByOne kills the nodes. In between, it makes the changes that wait for a node or for the quorum.
 func (s *liveSite) killOneByOne(loggedOut probe) {
 	n := s.nodes[0]
-	if s.since(third) {
-		s.report.PurgedPaths = []string{"/cached/purged-with-quorum", "/cached/purged-without-quorum"}
-	}
+	s.report.PurgedPaths = []string{"/cached/purged-with-quorum", "/cached/purged-without-quorum"}
 	for _, path := range s.report.PurgedPaths {
 		s.fillCache(path)
 	}
 	for i, victim := range []*liveNode{s.nodes[2], s.nodes[1]} {
 		victim.stop(syscall.SIGKILL)
-		if s.since(third) {
-			_, _ = n.tryWeir("cache", "purge", "http://app.test"+s.report.PurgedPaths[i]+"*") // it reports the missing nodes
-			s.awaitDocument("purge/head")
-		}
+		_, _ = n.tryWeir("cache", "purge", "http://app.test"+s.report.PurgedPaths[i]+"*") // it reports the missing nodes
+		s.awaitDocument("purge/head")
 	}
-	if s.since(fourth) {
-		_, _, _ = n.request("GET", "/logout", "", loggedOut.Header)
-		loggedOut.IgnoresStatus = true // a redirect to the provider, or an error while that is down
-		s.addProbe(loggedOut, "refused")
-	}
+	_, _, _ = n.request("GET", "/logout", "", loggedOut.Header)
+	loggedOut.IgnoresStatus = true // a redirect to the provider, or an error while that is down
+	s.addProbe(loggedOut, "refused")
 	time.Sleep(2 * time.Second) // the node saves these changes in the background
 	n.stop(syscall.SIGKILL)
 }
 
-// writeWithoutZone changes the servers of an upstream, and then deletes its zone. In 0.1.0 that makes the changes inactive.
-func (s *liveSite) writeWithoutZone() {
-	isCluster := len(s.nodes) > 1
-	resolved := "server { listen 80; " + proxyTo("app")
-	if isCluster {
-		s.setSRV("ab")
-		resolved = upstream("resolved", "server app.test service=http resolve; ") + resolved + proxyTo("resolved")
+// writePlainCluster runs a cluster that one node has founded, and that rotates its secret and shuts down gracefully.
+func (s *liveSite) writePlainCluster() {
+	s.setSRV("ab")
+	http := "http { access_log off; resolver " + servicesAddr + ";\n" + upstream("app", servers("abc")) +
+		upstream("resolved", "server app.test service=http resolve; ") + "server { listen 80; " + proxyTo("app", "resolved") + "} }"
+	founder := s.nodes[0]
+	founder.writeConf(founder.clusterBlock("expect 1;") + http)
+	for _, n := range s.nodes[1:] {
+		n.writeConf(n.clusterBlock("join "+founder.addr+":7946;") + http)
 	}
-	writeConfs := func(zone string) {
-		for i, n := range s.nodes {
-			state := "data data;\n"
-			if isCluster {
-				state = n.clusterBlock([]string{"expect 1;", "join 10.77.0.3:7946;"}[min(i, 1)])
-			}
-			n.writeConf(state + "http { access_log off; resolver " + servicesAddr + ";\nupstream app { " + zone + servers("abc") + "}\n" +
-				resolved + "} }")
-		}
-	}
-	writeConfs("zone app 64k; ")
-	n := s.nodes[0]
-	if isCluster {
-		s.startAll()
-		s.rotateSecret()
-		n.stop(syscall.SIGQUIT) // a founder lists the other members when it starts
-		n.start()
-		n.awaitVoters(3)
-		s.awaitResult("/resolved", "from a, from b")
-	} else {
-		n.start()
-	}
-	if isCluster && s.since(third) { // without documents, this takes version 3 of the snapshot
-		n.retryWeir("upstream", "down", "resolved", backendAddr("a"))
-		s.awaitResult("/resolved", "from b")
-		s.addProbe(probe{Name: "the admin state of an address", Path: "/resolved", NotInBackup: true}, "from b")
-	}
-	n.retryWeir("upstream", "remove", "app", backendAddr("a"))
-	n.weir("upstream", "add", "app", backendAddr("d"))
-	n.weir("upstream", "down", "app", backendAddr("c"))
-	s.awaitResult("/app", "from b, from d")
-	writeConfs("")
-	for _, n := range s.nodes {
-		n.weir("-s", "reload")
-	}
-	want := "from a, from b"
-	if s.since(release020) {
-		want = "from b, from d"
-	}
-	s.awaitResult("/app", want)
-	s.addProbe(probe{Name: "changes without a zone", Path: "/app"}, want)
+	s.startAll()
+	s.rotateSecret()
+	founder.stop(syscall.SIGQUIT) // it lists the other members when it starts
+	founder.start()
+	founder.awaitVoters(3)
+	s.awaitResult("/resolved", "from a, from b")
+	founder.retryWeir("upstream", "down", "resolved", backendAddr("a"))
+	s.awaitResult("/resolved", "from b")
+	s.addProbe(probe{Name: "the admin state of an address", Path: "/resolved", NotInBackup: true}, "from b")
 	s.takeReport()
 	for _, n := range s.nodes {
 		n.stop(syscall.SIGQUIT)
@@ -585,34 +482,19 @@ func (s *liveSite) rotateSecret() {
 	}
 }
 
-// writeOddText stores a shared configuration whose lines end with CR, and that has an unused and invalid oidc_provider.
-func (s *liveSite) writeOddText() {
-	n := s.nodes[0]
-	n.writeConf(n.clusterBlock("expect 1;") + "shared_config { }\nhttp { access_log off; server { listen 80; } }")
-	s.startAll()
-	text := "http {\n# a comment\naccess_log off;\noidc_provider unused { issuer http://idp.test; unknown_setting on; }\n" +
-		upstream("app", servers("e")) + "server {\nlisten 80;\n" + proxyTo("app") + "}\n}\n"
-	s.apply(s.t.TempDir(), strings.ReplaceAll(text, "\n", "\r"), "from a Macintosh")
-	s.rotateSecret()
-	s.addProbe(probe{Name: "the shared configuration", Path: "/app"}, "from e")
-	s.takeReport()
-	n.stop(syscall.SIGQUIT)
-}
-
 // writeFounder turns a node without data into a cluster, and kills it once its state is large enough for a journal.
 func (s *liveSite) writeFounder() {
 	n := s.nodes[0]
 	http := "http { access_log off; keyval_zone zone=large:4m sync; keyval $arg_key $value zone=large;\n" +
 		upstream("app", servers("abc")+"sticky cookie srv path=/ expires=1d; ") +
-		"server { listen 80; location /api/ { api write=on; } location /keyval { return 200 \"from keyval $value\"; } " + proxyTo("app") + "} }"
+		"server { listen 80; location /api/ { api write=on; } location /keyval { return 200 \"from keyval $value\"; } " +
+		proxyTo("app") + "} }"
 	n.writeConf(http)
 	n.start()
 	s.awaitResult("/app", "from a, from b, from c")
-	if s.since(release020) {
-		s.addStickyProbes("no key")
-		for i := range s.report.Probes {
-			s.report.Probes[i].NotInBackup = true
-		}
+	s.addStickyProbes("no key")
+	for i := range s.report.Probes {
+		s.report.Probes[i].NotInBackup = true
 	}
 	n.writeConf(n.clusterBlock("expect 1;") + http)
 	n.weir("upgrade", "--watch", "1s")
@@ -629,22 +511,4 @@ func (s *liveSite) writeFounder() {
 	s.addProbe(probe{Name: "a key-value entry", Path: "/keyval?key=last"}, "in the journal")
 	s.takeReport()
 	n.stop(syscall.SIGKILL)
-}
-
-// writeUpgraded starts 0.3.0 on the data of $WEIR_ARCHIVE_LAST_010, which makes it store the origin of its consistent hashes.
-func (s *liveSite) writeUpgraded() {
-	n := s.nodes[0]
-	n.writeConf(n.clusterBlock("expect 1;") + "http { access_log off;\n" + upstream("app", servers("ab")) +
-		upstream("hashed", "hash $uri consistent; resolver "+servicesAddr+"; server backend.test:8001 resolve; ") + "server { listen 80; " + proxyTo("app", "hashed") + "} }")
-	binary := s.binary
-	s.binary = os.Getenv("WEIR_ARCHIVE_LAST_010")
-	s.startAll()
-	n.retryWeir("upstream", "add", "app", backendAddr("c"))
-	n.stop(syscall.SIGQUIT)
-	s.binary = binary
-	s.startAll()
-	s.awaitDocument("upstream/hash-mapping")
-	s.addProbe(probe{Name: "runtime changes", Path: "/app"}, "from a, from b, from c")
-	s.takeReport()
-	n.stop(syscall.SIGQUIT)
 }
