@@ -55,7 +55,7 @@ func withTempPaths(conf, dir string) string {
 	return strings.Replace(conf, "http {\n", tempPaths, 1)
 }
 
-// weirConf returns a configuration that both nginx and weir accept, including older versions.
+// weirConf returns a configuration that both nginx and weir accept.
 func weirConf(s setup) string {
 	if s.relayed {
 		return relayConf(s)

@@ -109,7 +109,6 @@ func (r *balancingRun) runSteps(ctx context.Context, s *service, round int) ([]f
 	found, err := runner.run(ctx, steps, s.label)
 	for i := range found {
 		found[i].part = r.part
-		found[i].service = s
 		found[i].conf = s.describe(round)
 	}
 	return found, err

@@ -23,7 +23,6 @@ type finding struct {
 	// Only a buildCase has these.
 	step          *step
 	before, after observation
-	service       *service // only in a balancingCase
 }
 
 // buildCase is a case that only compares two builds.

@@ -11,12 +11,13 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// expectFinding compares 0.2.0 with 0.1.0 on the case of a seed, and requires that it fails with a finding that matches.
+// expectFinding compares the last release with the working tree on the case of a seed, and requires a finding that matches. The
+// release is in the place of the later build, so no correction excuses its faults.
 func expectFinding(t *testing.T, part string, seed int, matches func(finding) bool) {
 	t.Helper()
 	env := map[string]string{
-		"BEFORE":  testbuild.Commit(t, testbuild.FourthVersion),
-		"WEIR":    testbuild.Commit(t, testbuild.FifthVersion),
+		"BEFORE":  testbuild.Weir(t),
+		"WEIR":    testbuild.LastReleaseWeir(t),
 		"PARTS":   part,
 		"SEED":    fmt.Sprint(seed),
 		"COUNT":   "1",
@@ -32,27 +33,14 @@ func expectFinding(t *testing.T, part string, seed int, matches func(finding) bo
 	}
 }
 
-// With the PROXY protocol, 0.2.0 lets a client pass a source range with its own X-Forwarded-For. The default sample has seeds 1 to 20.
-func TestFindsOpenedSourceRange(t *testing.T) {
+// Behind a public proxy, 0.3.0 lets a client choose its address with X-Forwarded-For. The default sample has seeds 1 to 20.
+func TestFindsForgedClientAddress(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	for _, seed := range []int{11, 19, 27} {
-		expectFinding(t, ingressPart, seed, func(f finding) bool {
-			return f.what == "status" && f.reference == "403" && f.weir == "200" && isClientFromHeader(f, f.after, f.before)
-		})
-	}
-}
-
-// In a cluster, 0.1.0 and 0.2.0 send the keys of a consistent hash to different servers, even if each name has one address. These
-// seeds are the default sample: one upgrades its nodes, and the other restarts them.
-func TestFindsNodesThatHashDifferently(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	for _, seed := range []int{1, 2} {
-		expectFinding(t, clusterPart, seed, func(f finding) bool {
-			return f.what == "server" && strings.Contains(f.conf, " consistent;") && !f.service.hasName(hasSeveralHosts)
-		})
-	}
+	expectFinding(t, ingressPart, 2, func(f finding) bool {
+		f.before, f.after = f.after, f.before
+		return distrustsPublicProxy(f)
+	})
 }
 
 func TestSeedsOfBuildCasesAreDeterministic(t *testing.T) {
@@ -67,35 +55,22 @@ func TestSeedsOfBuildCasesAreDeterministic(t *testing.T) {
 	}
 }
 
-// forgedClient returns the finding of a request with a forged X-Forwarded-For, which the given clients and statuses describe.
-func forgedClient(keys string, before, after observation) finding {
-	q := &request{proxied: "192.0.2.9", headers: []string{"X-Forwarded-For: 10.1.0.1"}}
-	d := difference{request: q, what: "status", reference: before["status"], weir: after["status"]}
-	return finding{difference: d, part: ingressPart, conf: keys, step: &step{request: q}, before: before, after: after}
-}
-
-func TestCorrectionAppliesOnlyToItsReleaseAndDirection(t *testing.T) {
+func TestCorrectionAppliesOnlyToItsRelease(t *testing.T) {
 	t.Parallel()
-	const keys = "use-proxy-protocol use-forwarded-headers"
-	admitted := observation{"status": "200", "client": "10.1.0.1"}
-	denied := observation{"status": "403", "client": "192.0.2.9"}
+	refetched := finding{conf: "proxy_cache CACHE; auth_request /auth;", difference: difference{isRefetched: true}}
 	for _, c := range []struct {
 		name          string
 		before, after int // minor versions
-		finding       finding
 		want          bool
 	}{
-		{"the release", 2, 3, forgedClient(keys, admitted, denied), true},
-		{"a later release", 2, 4, forgedClient(keys, admitted, denied), true},
-		{"after the release", 3, 4, forgedClient(keys, admitted, denied), false},
-		{"before the release", 1, 2, forgedClient(keys, admitted, denied), false},
-		{"one version", 3, 3, forgedClient(keys, admitted, denied), false},
-		{"the other direction", 2, 3, forgedClient(keys, denied, admitted), false},
-		{"listed proxies", 2, 3, forgedClient(keys+" proxy-real-ip-cidr", admitted, denied), false},
-		{"the same client", 2, 3, forgedClient(keys, observation{"status": "200", "client": "192.0.2.9"}, denied), false},
+		{"the release", 3, 4, true},
+		{"a later release", 3, 5, true},
+		{"after the release", 4, 5, false},
+		{"one version", 4, 4, false},
+		{"the other direction", 4, 3, false},
 	} {
 		builds := comparison{before: build{version: version{0, c.before, 0}}, after: build{version: version{0, c.after, 0}}}
-		if got := builds.isCorrected(c.finding); got != c.want {
+		if got := builds.isCorrected(refetched); got != c.want {
 			t.Errorf("%s: isCorrected is %t", c.name, got)
 		}
 	}
@@ -120,7 +95,7 @@ func TestPartitionCorrectionIsNarrow(t *testing.T) {
 	}
 }
 
-func TestRangeCorrectionIsNarrow(t *testing.T) {
+func TestKnownRangeDifferenceIsNarrow(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		edit func(*finding)

@@ -142,3 +142,22 @@ func onlyWeirAppliedConditions(q *request, nginx, weir string) bool {
 				(strings.HasPrefix(f, "Cache-Control:") && !strings.Contains(f, "max-age=60"))
 		}))
 }
+
+// servesRemovedRange matches a range that weir's cache serves, unlike nginx, although the upstream's response has no Accept-Ranges
+// or no length, or although there are several ranges.
+func servesRemovedRange(f finding) bool {
+	if !isRangeThroughCache(f) || f.referenceStatus != "200" || (f.weirStatus != "206" && f.weirStatus != "416") {
+		return false
+	}
+	q := f.request
+	isServedByNginx := slices.Contains(q.response.headers, "Accept-Ranges: bytes") && q.response.framing == "length"
+	return !isServedByNginx || slices.ContainsFunc(q.headers, regexp.MustCompile(`^Range: .*,`).MatchString)
+}
+
+// isRangeThroughCache reports whether f concerns the response to a range request, in a configuration with a cache.
+func isRangeThroughCache(f finding) bool {
+	if f.request == nil || f.what == "upstream" || !strings.Contains(f.conf, "_cache CACHE;") {
+		return false
+	}
+	return slices.ContainsFunc(f.request.headers, func(header string) bool { return strings.HasPrefix(header, "Range: ") })
+}

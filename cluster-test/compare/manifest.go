@@ -120,11 +120,7 @@ type ingressSpec struct {
 // ingressPath is a path of an ingressSpec.
 type ingressPath struct {
 	path, pathType, service string
-	isCopied                bool // it is a canary's, but has the backend of the primary
 }
-
-// copiedPathComment marks such a path in a manifest.
-const copiedPathComment = " # copied from the primary"
 
 // newIngress generates an Ingress that is not a canary.
 func newIngress(r *rand.Rand) ingressSpec {
@@ -195,8 +191,6 @@ func newCanary(r *rand.Rand, primary ingressSpec, service string) ingressSpec {
 	for i := range in.paths {
 		if i == changed || r.IntN(2) == 0 {
 			in.paths[i].service = service
-		} else {
-			in.paths[i].isCopied = true
 		}
 	}
 	in.annotations = append(in.annotations, optional(r, 2,
@@ -221,9 +215,6 @@ func (in ingressSpec) manifest(number int) *block {
 	paths := fixedParent("paths:")
 	for _, p := range in.paths {
 		line := fmt.Sprintf("- {path: %q, pathType: %s, backend: {service: {name: %s, port: {number: 80}}}}", p.path, p.pathType, p.service)
-		if p.isCopied {
-			line += copiedPathComment
-		}
 		paths.children = append(paths.children, &block{text: line})
 	}
 	spec := fixedParent("spec:", fixedParent(fmt.Sprintf("rules:\n- host: %q", in.host), fixedParent("http:", paths)))

@@ -225,11 +225,6 @@ func (s *service) hosts(names map[string][]string) []string {
 	return list
 }
 
-// hasName reports whether the hosts of a DNS name match, before or after the change in DNS.
-func (s *service) hasName(matches func(hosts []string) bool) bool {
-	return slices.ContainsFunc(slices.AppendSeq(slices.Collect(maps.Values(s.names)), maps.Values(s.movedNames)), matches)
-}
-
 // namesIn returns the hosts that DNS has in a round.
 func (s *service) namesIn(round int) map[string][]string {
 	if round == 2 {

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// LoginSite is a cluster with learned sessions and two keyval zones.
+// LoginSite is a cluster with learned sessions, sticky cookies, a consistent hash, a cache and two keyval zones.
 type LoginSite struct {
 	*Cluster
 	Client *http.Client // uses keepalive
@@ -38,8 +38,10 @@ func StartLoginSite(t *testing.T, nodes int, binary string) *LoginSite {
 		n.HTTP = fmt.Sprintf(`upstream app { zone app 64k; %s sticky learn create=$upstream_cookie_sid lookup=$arg_sid zone=sessions:8m header sync; }
 			keyval_zone zone=local:8m state=%s; keyval_zone zone=synced:8m sync;
 			upstream cookie { zone cookie 64k; %[1]s sticky cookie srv; } upstream edited { zone edited 64k; server 127.0.0.1:1; }
+			upstream hash { zone hash 64k; hash $arg_user consistent; %[1]s }
 			proxy_cache_path cache keys_zone=pages:1m;
 			server { listen %[3]s; location / { proxy_pass http://app; } location /api { api write=on; }
+				location /hash { proxy_pass http://hash; }
 				location /cookie { proxy_pass http://cookie; } location /cached { proxy_pass http://app; proxy_cache pages; proxy_cache_valid 1h; add_header X-Cache $upstream_cache_status; } }`,
 			servers, n.Path("keyval.json"), n.Addr)
 		n.WriteConf()

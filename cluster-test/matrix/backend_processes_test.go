@@ -16,24 +16,6 @@ import (
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
-// release is a version of weir that a node can run. A later one is greater.
-type release int
-
-const (
-	oldRelease release = iota + 1
-	previousRelease
-	lastRelease
-	unreleased // the working tree
-)
-
-func (r release) commit() string {
-	return map[release]string{
-		oldRelease:      testbuild.ThirdVersion,
-		previousRelease: testbuild.FourthVersion,
-		lastRelease:     testbuild.LastRelease,
-	}[r]
-}
-
 // processBackend runs the nodes as processes in network namespaces.
 type processBackend struct {
 	*harness.Cluster
@@ -50,8 +32,8 @@ func newProcessBackend(t *testing.T, first cell) *processBackend {
 		if first.condition.ownDisk {
 			m.ownDisk = harness.MountDisk(t, n.Path("data"))
 		}
-		if first.condition.startsWithRelease() && (i == 0 || first.scope() == onAll) {
-			m.binary = testbuild.Commit(t, first.condition.release.commit())
+		if first.condition.startsWithRelease && (i == 0 || first.scope() == onAll) {
+			m.binary = testbuild.LastReleaseWeir(t)
 		}
 	}
 	b.addMachine(b.NewNode(9))
@@ -168,12 +150,6 @@ func (c *cluster) processes() *processBackend {
 func (n *node) process() *processMachine {
 	m, _ := n.machine.(*processMachine)
 	return m
-}
-
-// runsOldBinary reports whether the node runs oldRelease.
-func (n *node) runsOldBinary() bool {
-	m := n.process()
-	return m != nil && m.binary != m.Cluster.Binary && n.c.record.cell.condition.release == oldRelease
 }
 
 func (n *node) isFrozen() bool { return n.process() != nil && n.process().Frozen.Load() }

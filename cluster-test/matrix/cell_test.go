@@ -65,7 +65,7 @@ func (c cell) scope() scope {
 
 // needsOwnCluster reports whether the cluster is of no use to another cell afterwards.
 func (c cell) needsOwnCluster() bool {
-	return c.condition.startsWithRelease() || slices.ContainsFunc(c.row.operations, func(o *operation) bool { return o.permanent })
+	return c.condition.startsWithRelease || slices.ContainsFunc(c.row.operations, func(o *operation) bool { return o.permanent })
 }
 
 func TestConsecutiveSeedsImpairOtherNodes(t *testing.T) {

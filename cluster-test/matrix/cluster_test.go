@@ -31,7 +31,6 @@ type cluster struct {
 	nodes    []*node // the members
 	spare    *node   // a machine for the operations that change the membership
 	services *services
-	isRouted bool // false with oldRelease, which has no routed addresses
 	site     site
 	client   *http.Client
 	record   *record // of the current cell
@@ -49,9 +48,7 @@ func newCluster(t *testing.T, machines backend, first *record) *cluster {
 		c.nodes = append(c.nodes, c.newNode(m))
 	}
 	c.spare = c.newNode(all[len(all)-1])
-	if first.cell.condition.release != oldRelease {
-		c.setUpRouting()
-	}
+	c.setUpRouting()
 	return c
 }
 
@@ -208,11 +205,6 @@ func (c *cluster) arrangeLeader(n *node, leads bool) {
 		}
 		return errors.New(leader.weir("cluster", "transfer").output)
 	})
-}
-
-// hasOldBinary reports whether a member runs oldRelease.
-func (c *cluster) hasOldBinary() bool {
-	return slices.ContainsFunc(c.nodes, (*node).runsOldBinary)
 }
 
 // nodeAfter returns the member that follows n in a circle.

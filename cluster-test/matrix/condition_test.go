@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/weir-lb/weir/internal/testing/controltest"
+	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
 // condition is a column of the matrix: something that is wrong with some nodes.
@@ -25,10 +26,10 @@ type condition struct {
 	minorityOnly bool // all nodes cannot have it at once
 
 	// These fields describe the cluster.
-	needsProcesses bool    // a simulation cannot have it
-	ownDisk        bool    // each data directory is on a disk of its own
-	release        release // the nodes start with it, if it is set
-	extraNodes     int     // beyond three
+	needsProcesses    bool // a simulation cannot have it
+	ownDisk           bool // each data directory is on a disk of its own
+	startsWithRelease bool // the nodes start with the last release
+	extraNodes        int  // beyond three
 }
 
 func conditions() []*condition {
@@ -53,28 +54,15 @@ func conditions() []*condition {
 			name: "joining", cause: "member|join|current version|is starting", stopsServing: true, restarts: true, losesState: true,
 			minorityOnly: true, extraNodes: 1, impair: each(replaceWithJoiningNode),
 		},
-		releaseCondition("old-binary", oldRelease),
-		releaseCondition("previous-binary", previousRelease),
-		releaseCondition("last-binary", lastRelease),
+		{
+			name: "last-binary", cause: "older", needs: "the commit " + testbuild.LastRelease, harmless: true,
+			startsWithRelease: true, needsProcesses: true, impair: each(upgradeLater),
+		},
 	}
 }
-
-func releaseCondition(name string, r release) *condition {
-	return &condition{
-		name:           name,
-		cause:          "older",
-		needs:          "the commit " + r.commit(),
-		harmless:       true,
-		release:        r,
-		needsProcesses: true,
-		impair:         each(upgradeLater),
-	}
-}
-
-func (c *condition) startsWithRelease() bool { return c.release != 0 }
 
 // lacks reports whether the nodes run a release without the operation.
-func (c *condition) lacks(o *operation) bool { return c.startsWithRelease() && c.release < o.since }
+func (c *condition) lacks(o *operation) bool { return c.startsWithRelease && o.unreleased }
 
 // each returns a function that impairs one node after the other.
 func each(impair func(*node) (repair func())) func(*cluster, []*node) func() {

@@ -31,13 +31,12 @@ var claimsAll = regexp.MustCompile(`all (nodes|clients)`)
 // judge sets the outcomes of attempts that have run at once, and fails the cell if a result is not allowed.
 func (t *trial) judge(attempts []*attempt) {
 	conflict := t.cell.row.conflicting
-	mayExcludeEachOther := conflict || (t.cell.row.sameChange && t.hasOldBinary()) // oldRelease does not merge two equal commands
 	for _, a := range attempts {
 		if conflict && hasAbortedRival(a, attempts) { // the version from before both must stay
 			a.outcome = noEffect
 			continue
 		}
-		rivalMayHaveWon := mayExcludeEachOther && slices.ContainsFunc(attempts, func(rival *attempt) bool {
+		rivalMayHaveWon := conflict && slices.ContainsFunc(attempts, func(rival *attempt) bool {
 			return rival != a && (rival.result.exitCode == 0 || rival.result.exitCode == exitOutcomeUnknown)
 		})
 		switch a.result.exitCode {

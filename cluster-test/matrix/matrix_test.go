@@ -60,10 +60,8 @@ func runOnProcesses(t *testing.T, cells []cell) {
 	network.New(t, subnet) // skips the test without the privileges
 	testbuild.Weir(t)
 	testbuild.Tool(t, "pebble")
-	for r := oldRelease; r < unreleased; r++ {
-		if slices.ContainsFunc(cells, func(c cell) bool { return c.condition.release == r }) {
-			t.Run("release", func(t *testing.T) { testbuild.Commit(t, r.commit()) })
-		}
+	if slices.ContainsFunc(cells, func(c cell) bool { return c.condition.startsWithRelease }) {
+		t.Run("release", func(t *testing.T) { testbuild.LastReleaseWeir(t) })
 	}
 
 	q := &queue{cells: slices.Clone(cells)}

@@ -12,13 +12,12 @@ type operation struct {
 	covers []string
 	// prepare runs on the healthy cluster, which earlier cells may have used. via is the node that will get the command first.
 	prepare func(c *cluster, via *node) change
-	// since is the first release that has the operation, if oldRelease lacks it. It has no cell with an earlier one.
-	since release
 
 	needsAllNodes  bool // it may fail while a minority is impaired
 	awaitsAllNodes bool // it succeeds, but takes effect only when the impaired nodes are repaired, because it would lock them out
 	local          bool // it changes only the node that gets the command
 	likeRestart    bool // a restart of the node has the same effect
+	unreleased     bool // the last release lacks it, so it has no cell with that
 	needsProcesses bool // it needs an upgrade or an outside program
 	permanent      bool // no other cell can use the cluster afterwards
 }

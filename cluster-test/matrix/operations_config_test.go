@@ -3,8 +3,6 @@ package matrix
 import (
 	"fmt"
 	"slices"
-
-	"github.com/weir-lb/weir/internal/testing/controltest"
 )
 
 const rolloutController = "configuration rollout"
@@ -21,14 +19,9 @@ func configOperations() []*operation {
 	}
 }
 
-// skippingImpaired returns the run function of a command with the option to go on without impaired nodes, which oldRelease lacks.
+// skippingImpaired returns the run function of a command with the option to go on without impaired nodes.
 func skippingImpaired(args ...string) func(via *node) result {
-	return func(via *node) result {
-		if via.runsOldBinary() {
-			return via.weir(args...)
-		}
-		return via.weir(slices.Concat(args, []string{"--skip-impaired"})...)
-	}
+	return command(slices.Concat(args, []string{"--skip-impaired"})...)
 }
 
 // applyWith returns the preparation of a rollout. newCommand is command or skippingImpaired.
@@ -53,13 +46,7 @@ func versionChange(run func(*node) result, before, after string) change {
 
 func prepareRollback(c *cluster, _ *node) change {
 	good := c.mustApply(func(*site) {})
-	args := []string{"config", "rollback"}
-	if c.hasOldBinary() { // in oldRelease, two commands without a version undo each other
-		status, err := query(c.nodes[0], (*controltest.Client).ConfigStatus)
-		c.must(err)
-		args = append(args, fmt.Sprint(status.Current))
-	}
-	return versionChange(command(args...), c.mustApply(func(*site) {}), good)
+	return versionChange(command("config", "rollback"), c.mustApply(func(*site) {}), good)
 }
 
 func prepareDiff(c *cluster, _ *node) change {

@@ -26,12 +26,12 @@ func membershipOperations() []*operation {
 			prepare:   joinWithToken(),
 			permanent: true,
 		},
-		{name: "join-single-use", prepare: joinWithToken("--expires", "1h"), since: previousRelease, permanent: true},
-		{name: "join-token-create", covers: []string{"POST /cluster/join-tokens"}, prepare: prepareJoinTokenCreation, since: previousRelease},
-		{name: "join-token-revoke", covers: []string{"DELETE /cluster/join-tokens/{id}"}, prepare: prepareJoinTokenRevocation, since: previousRelease},
+		{name: "join-single-use", prepare: joinWithToken("--expires", "1h"), permanent: true},
+		{name: "join-token-create", covers: []string{"POST /cluster/join-tokens"}, prepare: prepareJoinTokenCreation},
+		{name: "join-token-revoke", covers: []string{"DELETE /cluster/join-tokens/{id}"}, prepare: prepareJoinTokenRevocation},
 		{name: "remove", covers: []string{"DELETE /nodes/{node}"}, prepare: prepareRemoval, permanent: true},
 		{name: "leave", covers: []string{"POST /cluster/leave"}, prepare: prepareLeave, permanent: true},
-		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, since: previousRelease, permanent: true},
+		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, permanent: true},
 		{name: "transfer", covers: []string{"POST /cluster/transfer"}, prepare: prepareTransfer},
 		{name: "recover-unconfirmed", covers: []string{"POST /cluster/recover"}, prepare: prepareUnconfirmedRecovery},
 		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket"), permanent: true},
@@ -45,7 +45,7 @@ func spareMembership(n *node) string {
 	if err != nil {
 		return err.Error()
 	}
-	knowsRoles := members[n.Name].Role != admin.RoleNone // not while it joins, or while Raft is stopped on oldRelease
+	knowsRoles := members[n.Name].Role != admin.RoleNone // not while it joins
 	if m, listed := members[n.c.spare.Name]; !listed || (knowsRoles && m.Role == admin.RoleNone) {
 		return "no member"
 	}

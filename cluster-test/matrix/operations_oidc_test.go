@@ -14,10 +14,10 @@ const oidcPort = 8320
 
 func oidcOperations() []*operation {
 	return []*operation{
-		{name: "oidc-login", prepare: prepareLogin, since: previousRelease, permanent: true},
-		{name: "oidc-refresh", covers: []string{"OIDC refresh"}, prepare: prepareRefresh, since: previousRelease, permanent: true},
-		{name: "oidc-logout", covers: []string{"OIDC session cleanup"}, prepare: prepareLogout, since: previousRelease, permanent: true},
-		{name: "oidc-end-user", covers: []string{"POST /oidc/logout"}, prepare: prepareUserLogout, since: lastRelease, permanent: true},
+		{name: "oidc-login", prepare: prepareLogin, permanent: true},
+		{name: "oidc-refresh", covers: []string{"OIDC refresh"}, prepare: prepareRefresh, permanent: true},
+		{name: "oidc-logout", covers: []string{"OIDC session cleanup"}, prepare: prepareLogout, permanent: true},
+		{name: "oidc-end-user", covers: []string{"POST /oidc/logout"}, prepare: prepareUserLogout, permanent: true},
 	}
 }
 

@@ -26,11 +26,10 @@ func processOperations() []*operation {
 			name:           "notify-test",
 			covers:         []string{"POST /notify/test", "notifications"},
 			prepare:        prepareNotifyTest,
-			since:          lastRelease,
 			local:          true,
 			needsProcesses: true,
 		},
-		{name: "local-check", covers: []string{"local check"}, prepare: prepareLocalCheck, since: lastRelease, local: true, needsProcesses: true},
+		{name: "local-check", covers: []string{"local check"}, prepare: prepareLocalCheck, local: true, needsProcesses: true},
 		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, likeRestart: true, permanent: true},
 		{
 			name:           "upgrade",

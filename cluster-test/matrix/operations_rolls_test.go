@@ -12,8 +12,8 @@ import (
 func rollOperations() []*operation {
 	const path = "/upstreams/{upstream}/roll"
 	return []*operation{
-		{name: "roll-report", covers: []string{"PUT " + path, "roll traffic", "roll monitor"}, prepare: prepareRollReport, since: lastRelease},
-		{name: "roll-delete", covers: []string{"DELETE " + path}, prepare: prepareRollDeletion, since: lastRelease},
+		{name: "roll-report", covers: []string{"PUT " + path, "roll traffic", "roll monitor"}, prepare: prepareRollReport},
+		{name: "roll-delete", covers: []string{"DELETE " + path}, prepare: prepareRollDeletion},
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 
 func secretOperations() []*operation {
 	return []*operation{
-		{name: "secret-set", covers: []string{"PUT /secrets/{name}"}, prepare: prepareSecretChange, since: previousRelease, permanent: true},
-		{name: "secret-remove", covers: []string{"DELETE /secrets/{name}"}, prepare: prepareSecretRemoval, since: previousRelease},
+		{name: "secret-set", covers: []string{"PUT /secrets/{name}"}, prepare: prepareSecretChange, permanent: true},
+		{name: "secret-remove", covers: []string{"DELETE /secrets/{name}"}, prepare: prepareSecretRemoval},
 	}
 }
 

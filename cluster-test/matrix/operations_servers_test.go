@@ -16,9 +16,9 @@ func serverOperations() []*operation {
 		{name: "server-remove", covers: []string{"DELETE " + server}, prepare: editPool("remove", 9002, "a")},
 		{name: "server-reset", covers: []string{"POST /upstreams/{upstream}/reset"}, prepare: prepareServerReset},
 		{name: "server-undo", covers: []string{"POST /changes/{index}/undo"}, prepare: prepareServerUndo},
-		{name: "shared-slots", covers: []string{"load sharing", "load coordinator"}, prepare: prepareSharedSlots, since: lastRelease, permanent: true},
+		{name: "shared-slots", covers: []string{"load sharing", "load coordinator"}, prepare: prepareSharedSlots, permanent: true},
 		{name: "discovery", prepare: prepareDiscovery},
-		{name: "drain-until-gone", covers: []string{"drains until gone"}, prepare: prepareDrainUntilGone, since: lastRelease},
+		{name: "drain-until-gone", covers: []string{"drains until gone"}, prepare: prepareDrainUntilGone},
 		{name: "eject", covers: []string{"outlier detection", "health monitor", "health comparison"}, prepare: prepareEjection, permanent: true},
 	}
 }

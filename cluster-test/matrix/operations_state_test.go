@@ -11,9 +11,9 @@ func stateOperations() []*operation {
 		{name: "keyval-set", covers: []string{"PATCH /keyvals/{zone}"}, prepare: prepareKeyvalSet},
 		{name: "keyval-undo", covers: []string{"POST /keyval-changes/{index}/undo"}, prepare: prepareKeyvalUndo},
 		{name: "purge", covers: []string{"POST /cache/purge", "cache purge replication"}, prepare: preparePurge},
-		{name: "trace-start", covers: []string{"POST /trace", "trace rule"}, prepare: prepareTraceStart, since: lastRelease},
-		{name: "trace-stop", covers: []string{"DELETE /trace"}, prepare: prepareTraceStop, since: lastRelease},
-		{name: "audit", covers: []string{"audit log"}, prepare: prepareAudit, since: previousRelease},
+		{name: "trace-start", covers: []string{"POST /trace", "trace rule"}, prepare: prepareTraceStart},
+		{name: "trace-stop", covers: []string{"DELETE /trace"}, prepare: prepareTraceStop},
+		{name: "audit", covers: []string{"audit log"}, prepare: prepareAudit},
 		{name: "backup", prepare: prepareBackup},
 		{name: "restore", covers: []string{"POST /restore"}, prepare: prepareRestore},
 	}

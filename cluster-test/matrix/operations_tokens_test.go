@@ -10,8 +10,8 @@ import (
 
 func tokenOperations() []*operation {
 	return []*operation{
-		{name: "token-create", covers: []string{"POST /tokens"}, prepare: prepareTokenCreation, since: previousRelease},
-		{name: "token-revoke", covers: []string{"DELETE /tokens/{name}"}, prepare: prepareTokenRevocation, since: previousRelease},
+		{name: "token-create", covers: []string{"POST /tokens"}, prepare: prepareTokenCreation},
+		{name: "token-revoke", covers: []string{"DELETE /tokens/{name}"}, prepare: prepareTokenRevocation},
 	}
 }
 

@@ -17,7 +17,6 @@ const (
 
 // setUpRouting gives the machines a virtual IP with mode=cloud, and processes also a bgp block.
 func (c *cluster) setUpRouting() {
-	c.isRouted = true
 	for _, n := range c.allMachines() {
 		n.clusterLines += fmt.Sprintf(" address %s mode=cloud run=%s;", cloudIP, n.cloudHook())
 	}
@@ -36,9 +35,6 @@ func (c *cluster) setUpRouting() {
 
 // checkRoutes checks that the router sends the clients of cloudIP to a ready node, and those of anycastIP to all of them.
 func (t *trial) checkRoutes() error {
-	if !t.isRouted {
-		return nil
-	}
 	if t.processes() == nil {
 		return t.checkHolder(cloudIP)
 	}

@@ -67,7 +67,7 @@ func (t *trial) chooseAffected() []*node {
 	switch {
 	case scope == onAll:
 		return t.nodes
-	case t.cell.condition.startsWithRelease():
+	case t.cell.condition.startsWithRelease:
 		t.arrangeLeader(t.nodes[0], scope == onLeader)
 		return t.nodes[:1]
 	case scope == onLeader:

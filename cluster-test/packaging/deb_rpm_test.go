@@ -15,10 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// packagedVersion is the earlier commit whose packages the upgrade test starts from.
-const packagedVersion = "6a53922"
-
-// TestDebianPackage runs the package lifecycle under a real systemd: install, reload, upgrade from an earlier commit,
+// TestDebianPackage runs the package lifecycle under a real systemd: install, reload, upgrade from the last release,
 // remove and purge.
 func TestDebianPackage(t *testing.T) {
 	testtier.Slow(t)
@@ -28,11 +25,12 @@ func TestDebianPackage(t *testing.T) {
 	program.Require(t, "curl")
 	program.Require(t, "logrotate")
 	earlier := t.TempDir()
-	if err := testbuild.ExtractTar(bytes.NewReader(program.GitArchive(t, harness.RepoRoot, packagedVersion)), earlier); err != nil {
+	if err := testbuild.ExtractTar(bytes.NewReader(program.GitArchive(t, harness.RepoRoot, testbuild.LastRelease)), earlier); err != nil {
 		t.Fatal(err)
 	}
 	out := filepath.Join(earlier, "out")
-	if err := harness.MakePackages(t, earlier, out, "-kind", "deb", "-version", "1.2~2", "-program", testbuild.Commit(t, packagedVersion)); err != nil {
+	err := harness.MakePackages(t, earlier, out, "-kind", "deb", "-version", "1.2~2", "-program", testbuild.LastReleaseWeir(t))
+	if err != nil {
 		t.Fatal(err)
 	}
 	former := harness.OnlyFile(t, out, ".deb")
@@ -71,7 +69,7 @@ func TestDebianPackage(t *testing.T) {
 	}
 	m.Run(`cp /etc/weir/weir.conf /root && echo nonsense >>/etc/weir/weir.conf && ! systemctl reload weir && cp /root/weir.conf /etc/weir`)
 
-	m.Run(`echo "# mine" >/root/proxy_params && ln -s /root/proxy_params /etc/weir`) // as after a switch from nginx
+	m.Run(`echo "# mine" >/root/proxy_params && ln -sf /root/proxy_params /etc/weir`) // as after a switch from nginx
 
 	m.Run(`(until [ -e /stop ]; do curl -fsS http://127.0.0.1/ >/dev/null || echo failed; done) >/lost 2>&1 &`)
 	install(present)

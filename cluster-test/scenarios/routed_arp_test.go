@@ -83,10 +83,9 @@ func TestBGPHidesOnlyItsAddressesFromARP(t *testing.T) {
 	run("echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore")
 	c.checkARPReply(directReturn, false)
 
-	run("cd /proc/sys/net/ipv4/conf; echo 0 >all/arp_ignore; echo 3 >eth0/arp_ignore") // as 983fe817 leaves it
+	run("echo 0 >/proc/sys/net/ipv4/conf/all/arp_ignore")
 	n.Upgrade()
-	c.Await("the advice", func() error { return harness.ContainsAll(n.Log(), "sysctl net/ipv4/conf/eth0/arp_ignore=0") })
-	run("echo 0 >/proc/sys/net/ipv4/conf/eth0/arp_ignore; nft -f " + saved)
+	run("nft -f " + saved)
 	c.Await("the current rules", func() error { return harness.ContainsAll(run("nft list ruleset arp"), "10.77.9.1") })
 	c.checkARPReply(onLink, false)
 

@@ -16,7 +16,6 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
 // forBothFamilies runs a test with IPv4, a privileged process and "listen ADDRESS:PORT", and with IPv6, root and wildcard listeners.
@@ -247,7 +246,6 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 	cases := map[string]struct {
 		prepare    func(s *sharedSite, successor *harness.Node)
 		afterStart func(s *sharedSite, holder *harness.Node)
-		isOld      bool
 		reason     string
 	}{
 		"source guard": {
@@ -292,7 +290,6 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			},
 			reason: `node n2 has no default route, so the "run=" program may remove that of this node`,
 		},
-		"older version": {isOld: true, reason: "node n2 runs an older version"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -301,18 +298,13 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			s.Nodes = s.Nodes[:2]
 			s.setVirtualIP("prefer=n1")
 			holder, successor := s.Nodes[0], s.Nodes[1]
-			mixed := harness.MixedCluster{Cluster: s.Cluster, NewBinary: s.Binary}
-			binary := s.Binary
-			if c.isOld {
-				binary = testbuild.Commit(t, testbuild.FifthVersion)
-			}
 			if c.prepare != nil {
 				c.prepare(s, successor)
 			}
 			holder.WriteConf()
 			successor.WriteConf()
 			holder.Start()
-			mixed.StartWith(successor, binary)
+			successor.Start()
 			s.AwaitFormed()
 			s.awaitServers(holder)
 			if c.afterStart != nil {

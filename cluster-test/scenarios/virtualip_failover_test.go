@@ -274,25 +274,19 @@ func TestVirtualIPOnUnequalNodes(t *testing.T) {
 	})
 }
 
-// TestVirtualIPWithOlderNode checks that a current node shares an address with one of the release before ranked probes, and with one of
-// the last release.
-func TestVirtualIPWithOlderNode(t *testing.T) {
+// TestVirtualIPWithLastRelease checks that a current node shares an address with one of the last release.
+func TestVirtualIPWithLastRelease(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
-	binaries := map[string]string{}
-	for _, version := range []string{testbuild.SecondVersion, testbuild.LastRelease} {
-		binaries[version] = testbuild.Commit(t, version) // before the parallel tests start, which a build would slow down
-	}
+	old := testbuild.LastReleaseWeir(t) // before the parallel tests start, which a build would slow down
 	t.Parallel()
-	for version, old := range binaries {
-		for _, virtual := range []string{"10.77.0.200", "fd77::200"} {
-			for i := range 2 { // either may have the lower hardware address
-				t.Run(fmt.Sprint(version, " ", virtual, " ", i), func(t *testing.T) { checkPairWithOlderNode(t, old, virtual, i) })
-			}
+	for _, virtual := range []string{"10.77.0.200", "fd77::200"} {
+		for i := range 2 { // either may have the lower hardware address
+			t.Run(fmt.Sprint(virtual, " ", i), func(t *testing.T) { checkMixedPair(t, old, virtual, i) })
 		}
 	}
 }
 
-func checkPairWithOlderNode(t *testing.T, old, virtual string, oldIndex int) {
+func checkMixedPair(t *testing.T, old, virtual string, oldIndex int) {
 	t.Parallel()
 	f := startVIPCluster(t, 2, virtual, "", "", func(f *vipCluster) {
 		f.prepare = func(n *vipNode) {

@@ -15,11 +15,7 @@ func (f *vipCluster) watchSummary() {
 	f.summary = &summaryCheck{t: f.t, await: f.await, faults: f.observableFaults, clients: map[string]*controltest.Client{}}
 	f.summary.tolerated = []string{monitor.KindConfigDrift} // each node responds with its own name
 	for _, n := range f.nodes {
-		if n.binary == "" {
-			f.summary.clients[n.Name] = controltest.NewClient(control.SocketPath(filepath.Join(f.dir, n.Name)))
-		} else { // older versions have no health summary
-			f.summary.tolerated = append(f.summary.tolerated, monitor.KindNodeOutdated)
-		}
+		f.summary.clients[n.Name] = controltest.NewClient(control.SocketPath(filepath.Join(f.dir, n.Name)))
 	}
 	f.summary.watchUntilCleanup(func() (pids []int) {
 		for _, n := range f.nodes {

@@ -1,12 +1,10 @@
 package scenarios
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,7 +12,6 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
@@ -104,41 +101,4 @@ func TestVirtualIPLeavesHolderWithoutDescriptors(t *testing.T) {
 	f.awaitStatus(other, "is unable to accept connections")
 	closeAll()
 	f.awaitServing(first)
-}
-
-// TestMixedPairAgreesOnOneHolder checks a pair in which one node runs the last release, and so sends and reads no loss in its probes.
-func TestMixedPairAgreesOnOneHolder(t *testing.T) {
-	program.SkipUnlessScenariosEnabled(t)
-	old := testbuild.Commit(t, testbuild.FifthVersion)
-	t.Parallel()
-	for _, oldName := range []string{"lb1", "lb2"} {
-		t.Run(oldName+" is old", func(t *testing.T) {
-			t.Parallel()
-			f, _ := startProxyingVIPCluster(t, "", func(f *vipCluster) {
-				f.clusterConf = "address 10.77.0.20/24 prefer=lb1;"
-				f.prepare = func(n *vipNode) {
-					if n.Name == oldName {
-						n.binary = old
-					}
-				}
-			})
-			first, second := f.nodes[0], f.nodes[1]
-			f.awaitTrue("lb1 holds the address", func() bool { return first.hasAddr(f.vip) })
-			f.awaitAppResponse()
-			reconnect := first.Filter("input", fmt.Sprint("ip saddr ", second.Addr, " drop"))
-			first.IP("route add unreachable 10.77.0.50")
-			client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: f.client.Dial}}
-			for end := time.Now().Add(10 * time.Second); time.Now().Before(end); sleepCtx(t.Context(), 100*time.Millisecond) {
-				_, _ = harness.GetBody(t.Context(), client, "http://"+f.vip+"/app") // it fails, which makes the holder probe
-				if held := []bool{first.hasAddr(f.vip), second.hasAddr(f.vip)}; !slices.Equal(held, []bool{true, false}) {
-					t.Fatalf("without gossip, the nodes hold the address: %v", held)
-				}
-			}
-			reconnect()
-			f.awaitAppResponse()
-			if holder := f.awaitHolders(1)[0]; holder != second {
-				t.Errorf("%s holds the address", holder.Name)
-			}
-		})
-	}
 }

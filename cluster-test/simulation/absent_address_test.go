@@ -149,7 +149,6 @@ func checkDrainUntilGone(p *scaledPool) {
 	p.AwaitBackends("a b d")
 }
 
-// The leader stands in for one of an older version as well: it does not end the drain.
 func TestDrainUntilGoneNeedsAllNodesButNotLeader(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

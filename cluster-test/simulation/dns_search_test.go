@@ -126,7 +126,7 @@ func TestNameInVariableStaysInFailingSearchDomain(t *testing.T) {
 	})
 }
 
-// With other search domains, as after an upgrade from 0.2.0, the nodes have servers but do not know their domain.
+// With other search domains, the nodes have servers but do not know their domain.
 func TestServersOfUnknownDomainAreReplacedBehindBrokenSearchDomain(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{0, 2} {

@@ -145,27 +145,6 @@ func TestAbandonedRollIsWarning(t *testing.T) {
 	})
 }
 
-// The command of version 0.2.0 only sets markers, and polls.
-func TestRollWithoutReportsIsWatched(t *testing.T) {
-	t.Parallel()
-	nodetest.Run(t, 0, func(c *nodetest.Cluster) {
-		r := startScriptedRoll(c, "cookie srv", "a", "b")
-		r.mark(0, "down", r.report.ID+"; was up: test")
-		r.pollFor(25 * time.Second)
-		r.expectStatus(0, "roll of app is running", r.backends[0].Addr+" down")
-		c.SetSRV("_http._tcp.app.test", r.backends[1])
-		time.Sleep(22 * time.Second)
-		r.expectStatus(exitUnhealthy, "roll of app was abandoned", r.backends[0].Addr+" down (discovery does not list it)", "weir upstream reset app")
-		r.pollFor(2 * time.Second)
-		r.expectStatus(0, "roll of app is running")
-		r.via.MustRun("upstream", "reset", "app", r.backends[0].Addr)
-		time.Sleep(22 * time.Second)
-		if out := r.via.MustRun("status"); strings.Contains(out, "roll") {
-			t.Error(out)
-		}
-	})
-}
-
 func TestNodeThatMissesPollsDoesNotAbandonRoll(t *testing.T) {
 	t.Parallel()
 	testtier.Slow(t)

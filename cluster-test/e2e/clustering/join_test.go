@@ -294,7 +294,7 @@ func TestInitWithOlderRunningProcess(t *testing.T) {
 	m := startMachines(t, 1)[0]
 	current := m.binary
 	m.stop(syscall.SIGTERM)
-	m.binary = testbuild.Commit(t, testbuild.ThirdVersion)
+	m.binary = testbuild.LastReleaseWeir(t)
 	m.start()
 	m.binary = current
 	m.init()
@@ -302,7 +302,7 @@ func TestInitWithOlderRunningProcess(t *testing.T) {
 	m.checkResponse("welcome")
 }
 
-// Earlier versions of "weir cluster init" wrote no "join".
+// The cluster block of the first node need not have "join".
 func TestNodeWithoutJoinBootstrapsOnce(t *testing.T) {
 	nodes := startThreeVoters(t, func(conf string) string { return regexp.MustCompile(` +join .*\n`).ReplaceAllString(conf, "") })
 	first := nodes[0]

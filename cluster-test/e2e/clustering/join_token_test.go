@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
 // singleUseToken creates a token on m. The command prints nothing else.
@@ -127,11 +126,6 @@ func TestSingleUseJoinSkipsFaultyMembers(t *testing.T) {
 		m.stop(syscall.SIGTERM)
 		commands = append(commands, m.joinWith(inviter.singleUseToken("1h")))
 	}
-	old := testbuild.Commit(t, testbuild.ThirdVersion)
-	current := inviter.binary
-	joiners[0].binary = old
-	joiners[0].run(commands[0], 1, "from a newer version of weir")
-	joiners[0].binary = current
 
 	signalInviter := func(sig syscall.Signal) {
 		if err := syscall.Kill(harness.ReadPIDFile(inviter.path("weir.pid")), sig); err != nil {
@@ -146,21 +140,16 @@ func TestSingleUseJoinSkipsFaultyMembers(t *testing.T) {
 	joiners[1].run(commands[1], 4, "no member that responds has a quorum")
 	leader.start()
 
-	inviter.stop(syscall.SIGKILL)
-	inviter.binary = old
-	inviter.start()
-	inviter.binary = current
-	inviter.run("cluster token --expires 1h", 1, "too old")
-	inviter.run("cluster token", 0, "weir1-")
-
 	leader.awaitOutput("cluster token list", " used ") // it has applied its log again
+	inviter.stop(syscall.SIGKILL)
 	leader.stopRaft()
-	joiners[1].run(commands[1], 1, "older version of weir.*Raft is not running")
+	joiners[1].run(commands[1], 1, "Raft is not running")
 	leader.stop(syscall.SIGTERM)
 	if err := os.Remove(leader.path("data/recover.json")); err != nil {
 		t.Fatal(err)
 	}
 	leader.start()
+	inviter.start()
 	joiners[1].awaitOutput(commands[1], "is configured")
 }
 

@@ -1,5 +1,5 @@
 // Package clustering tests how nodes work together: formation, failover, membership, shared state, service discovery, and
-// upgrades from earlier releases.
+// upgrades from the last release.
 package clustering
 
 import (

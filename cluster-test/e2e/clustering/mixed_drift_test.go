@@ -3,34 +3,19 @@ package clustering
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// lastModelHashVersion is the last release that hashes the configuration model instead of the directives.
-const lastModelHashVersion = "c16165d"
-
-// TestConfigDriftInMixedCluster upgrades two of three nodes and rolls one back. Only nodes of the same version may report drift.
+// TestConfigDriftInMixedCluster upgrades two of three nodes and rolls one back. Nodes of both versions must report a difference of
+// the configurations, and never one of the versions.
 func TestConfigDriftInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	for _, release := range []string{testbuild.FirstVersion, testbuild.SecondVersion, lastModelHashVersion} {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			oldBinary := testbuild.Commit(t, release)
-			c := harness.NewCluster(t, 3)
-			v := &harness.MixedCluster{Cluster: c, OldBinary: oldBinary, NewBinary: c.Binary}
-			testConfigDrift(driftCluster{MixedCluster: v, hasAPI: release != testbuild.FirstVersion})
-		})
-	}
-}
-
-func testConfigDrift(c driftCluster) {
+	c := driftCluster{harness.NewMixedCluster(harness.NewCluster(t, 3))}
 	one := c.Nodes[0]
 	two := c.Nodes[1]
 	three := c.Nodes[2]
@@ -43,16 +28,15 @@ func testConfigDrift(c driftCluster) {
 	three.Quit() // the upgrade also corrects the file, so the old nodes must forget the difference
 	c.start(three, c.NewBinary, 1)
 	c.awaitNoDrift()
-	warnings := strings.Count(one.Log(), "differs from")
 	two.Quit()
 	c.start(two, c.NewBinary, 1)
 	c.awaitNoDrift()
 
-	c.reload(one, 3) // an old node compares again after a reload
+	c.reload(one, 3)
 	c.reload(two, 3)
+	c.awaitDrift(one, three)
 	c.awaitDrift(two, three)
-	c.awaitDrift(three, two)
-	c.awaitDrift(one)
+	c.awaitDrift(three, one, two)
 	c.Await("the drift in the health summary", func() error {
 		summary, _ := three.Status()
 		return harness.ContainsAll(summary, "configuration differs on node", `upstream "app"`)
@@ -65,24 +49,14 @@ func testConfigDrift(c driftCluster) {
 	two.Quit()
 	c.start(two, c.OldBinary, 3)
 	c.awaitNoDrift()
-	if log := one.Log(); strings.Count(log, "differs from") != warnings {
-		c.T.Errorf("the old node has logged a false drift:\n%s", log)
-	}
 }
 
 // driftCluster is a cluster whose configurations differ in the weight of a server.
-type driftCluster struct {
-	*harness.MixedCluster
-	hasAPI bool // the old version serves /api/weir/1/configuration
-}
+type driftCluster struct{ *harness.MixedCluster }
 
 func (c driftCluster) writeConf(n *harness.Node, weight int) {
-	api := ""
-	if c.hasAPI {
-		api = "location /api { api; }"
-	}
 	n.HTTP = fmt.Sprintf(`upstream app { zone app 64k; server 127.0.0.1:1 weight=%[1]d; }
-		server { listen %[2]s; location / { return 200 "weight %[1]d"; } %[3]s }`, weight, n.Addr, api)
+		server { listen %[2]s; location / { return 200 "weight %[1]d"; } location /api { api; } }`, weight, n.Addr)
 	n.WriteConf()
 }
 
@@ -120,11 +94,8 @@ func (c driftCluster) awaitDrift(n *harness.Node, different ...*harness.Node) {
 		if !slices.Equal(s.Cluster.ConfigDiffs, want) {
 			return fmt.Errorf("the status has %q", s.Cluster.ConfigDiffs)
 		}
-		if !c.hasAPI {
-			return nil
-		}
 		var list []struct{ Same bool }
-		if err := n.QueryAPI("", "configuration", &list); err != nil {
+		if err := n.QueryAPI("", "config/drift", &list); err != nil {
 			return err
 		}
 		same := 0

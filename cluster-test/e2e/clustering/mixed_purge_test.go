@@ -1,13 +1,13 @@
 package clustering
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
@@ -28,12 +28,12 @@ func cacheStatusOf(n *harness.Node, method, path string) string {
 	return response.Header.Get("X-Cache")
 }
 
-// The default cache key of 0.1.0 ignores the URI in proxy_pass. A purge on a node of any release removes the page from all.
-func TestPurgeReachesAllReleases(t *testing.T) {
+// A purge on a node of either version removes the page from all nodes.
+func TestPurgeInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
-	v := &harness.MixedCluster{Cluster: c, NewBinary: c.Binary}
+	v := harness.NewMixedCluster(c)
 	for _, n := range c.Nodes {
 		n.HTTP = `proxy_cache_path cache keys_zone=c:1m use_temp_path=off; upstream app { server ` + harness.StartNamedBackend(t, "a") + `; }
 			map $request_method $purge { PURGE 1; }
@@ -44,54 +44,50 @@ func TestPurgeReachesAllReleases(t *testing.T) {
 			}`
 		n.WriteConf()
 	}
-	current := c.Nodes[0]
-	oldest := c.Nodes[1]
-	v.StartWith(current, v.NewBinary)
-	v.StartWith(oldest, testbuild.Commit(t, testbuild.FourthVersion))
-	v.StartWith(c.Nodes[2], testbuild.Commit(t, testbuild.FifthVersion))
+	v.StartWith(c.Nodes[0], v.NewBinary)
+	v.StartWith(c.Nodes[1], v.OldBinary)
+	v.StartWith(c.Nodes[2], v.OldBinary)
 	c.AwaitFormed()
-	awaitStatus := func(nodes []*harness.Node, path, want string) {
-		for _, n := range nodes {
+	awaitStatus := func(path, want string) {
+		for _, n := range c.Nodes {
 			c.Await(fmt.Sprintf("%s of %s on %s", want, path, n.Name), func() error {
 				return harness.ContainsAll(cacheStatusOf(n, http.MethodGet, path), want)
 			})
 		}
 	}
-	awaitStatus(c.Nodes, "/api/other", "HIT")
-	for i, purge := range []struct {
-		do    func(path string)
-		nodes []*harness.Node // 0.2.0 does not translate the keys of 0.1.0
-	}{
-		{func(path string) { current.CLI("cache", "purge", "http://"+current.Addr+path) }, c.Nodes},
-		{func(path string) { current.CLI("cache", "purge", "http://"+current.Addr+path[:len(path)-1]+"*") }, c.Nodes},
-		{func(path string) { current.CLI("cache", "purge", "c", "httpapp"+path[len("/api"):]) }, c.Nodes},
-		{func(path string) { cacheStatusOf(current, "PURGE", path) }, c.Nodes},
-		{func(path string) { oldest.CLI("cache", "purge", "http://"+oldest.Addr+path) }, c.Nodes[:2]},
-		{func(path string) { cacheStatusOf(oldest, "PURGE", path[:len(path)-1]+"*") }, c.Nodes[:2]},
-	} {
-		path := fmt.Sprintf("/api/%d/a", i)
-		awaitStatus(c.Nodes, path, "HIT")
-		purge.do(path)
-		awaitStatus(purge.nodes, path, "MISS")
+	awaitStatus("/api/other", "HIT")
+	for _, n := range c.Nodes[:2] {
+		for i, purge := range []func(path string){
+			func(path string) { n.CLI("cache", "purge", "http://"+n.Addr+path) },
+			func(path string) { n.CLI("cache", "purge", "http://"+n.Addr+path[:len(path)-1]+"*") },
+			func(path string) { n.CLI("cache", "purge", "c", "httpapp"+path[len("/api"):]) },
+			func(path string) { cacheStatusOf(n, "PURGE", path) },
+			func(path string) { cacheStatusOf(n, "PURGE", path[:len(path)-1]+"*") },
+		} {
+			path := fmt.Sprintf("/api/%s/%d/a", n.Name, i)
+			awaitStatus(path, "HIT")
+			purge(path)
+			awaitStatus(path, "MISS")
+		}
 	}
 	for _, n := range c.Nodes {
 		if got := cacheStatusOf(n, http.MethodGet, "/api/other"); got != "HIT" {
 			t.Errorf("a page that was not purged is a %s on %s", got, n.Name)
 		}
 	}
-	checkDrainBesideOlderReleases(current, c.Nodes[1:])
+	for _, n := range c.Nodes[:2] {
+		checkDrainKnowsOtherNodes(n)
+	}
 }
 
-// checkDrainBesideOlderReleases checks that nodes which cannot probe for a drain are accepted with a warning. n must have served clients.
-func checkDrainBesideOlderReleases(n *harness.Node, older []*harness.Node) {
-	report := n.CLI("cluster", "failover")
-	drain := n.CLI("node", "drain", "--timeout", "0")
-	for _, old := range older {
-		if !regexp.MustCompile(old.Name + ` +holder +unknown .*older release`).MatchString(report) {
-			n.Cluster.T.Errorf("the report does not name the release of %s:\n%s", old.Name, report)
+// checkDrainKnowsOtherNodes checks that the other nodes tell n whether they can take over. n must have served clients.
+func checkDrainKnowsOtherNodes(n *harness.Node) {
+	n.Cluster.Await("a drain of "+n.Name+" without a warning", func() error { // a node is also unknown if it responds late
+		output := n.CLI("cluster", "failover") + n.CLI("node", "drain", "--timeout", "0")
+		n.CLI("node", "up")
+		if regexp.MustCompile(`unknown|warning`).MatchString(output) {
+			return errors.New(output)
 		}
-		if err := harness.ContainsAll(drain, "warning: node "+old.Name+" runs an older release"); err != nil {
-			n.Cluster.T.Error(err)
-		}
-	}
+		return nil
+	})
 }

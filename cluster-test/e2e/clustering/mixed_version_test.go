@@ -8,9 +8,6 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/consensus"
-	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
@@ -55,8 +52,6 @@ func recover(v *harness.MixedCluster, leader *harness.Node, programs map[*harnes
 	v.T.Helper()
 	awaitAllVoters(v, leader) // after an earlier recovery, the leader may be the only one, and would keep its quorum
 	for n := range programs {
-		// ff70aba finds a recovered cluster only by gossip, so it needs the key that the cluster has just created.
-		v.Await("a saved gossip key on "+n.Name, func() error { return checkGossipKeySaved(n) })
 		n.Kill()
 	}
 	v.Await("no quorum", func() error {
@@ -74,37 +69,13 @@ func recover(v *harness.MixedCluster, leader *harness.Node, programs map[*harnes
 	addServerViaEachNode(v)
 }
 
-func checkGossipKeySaved(n *harness.Node) error {
-	saved, _, err := consensus.ReadLastGoodState(n.Path("data"))
-	if err == nil && len(saved.KeyRing(state.GossipKeyRing)) == 0 {
-		return errors.New("the saved state has none")
-	}
-	return err
-}
-
 // TestMixedVersionCluster checks that the current binary and the last release work in one cluster as leader, follower, and
 // snapshot sender or receiver, and that a node can upgrade and downgrade with its data directory.
 func TestMixedVersionCluster(t *testing.T) {
 	testtier.Smoke(t)
 	t.Parallel()
-	testMixedVersions(t, testbuild.Commit(t, testbuild.LastRelease))
-}
-
-func TestMixedVersionClusterWithEarlierReleases(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	releases := []string{testbuild.FirstVersion, testbuild.SecondVersion, testbuild.ThirdVersion, testbuild.FourthVersion, testbuild.FifthVersion}
-	for _, release := range releases {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			testMixedVersions(t, testbuild.Commit(t, release))
-		})
-	}
-}
-
-func testMixedVersions(t *testing.T, oldBinary string) {
 	c := harness.NewCluster(t, 3)
-	v := &harness.MixedCluster{Cluster: c, OldBinary: oldBinary, NewBinary: c.Binary}
+	v := harness.NewMixedCluster(c)
 	c.WriteConf("upstream app { zone app 64k; } limit_req_zone $request_method zone=all:32k rate=1000r/s sync; limit_req zone=all;")
 	one := c.Nodes[0]
 	two := c.Nodes[1]
@@ -118,8 +89,7 @@ func testMixedVersions(t *testing.T, oldBinary string) {
 		addServerViaEachNode(v)
 	}
 	recover(v, one, map[*harness.Node]string{two: v.OldBinary, three: v.NewBinary})
-	// ff70aba cannot reopen its own log after receiving a snapshot, unless a later version has removed the gap.
-	for _, program := range []string{v.NewBinary, v.OldBinary} {
+	for _, program := range []string{v.NewBinary, v.OldBinary} { // each opens a log that begins with a received snapshot
 		two.Quit()
 		v.StartWith(two, program)
 		addServerViaEachNode(v)

@@ -109,29 +109,12 @@ func (l *affinityTest) runDuringRoll(args ...string) {
 	}
 }
 
-// firstRolling is the first commit that supports in-place and rolling upgrades.
-const firstRolling = "80308ad"
-
-// TestRollingUpgrade checks that cookies and learned sessions keep working during a rolling upgrade from the last release, and during
-// the rollback.
-func TestRollingUpgrade(t *testing.T) {
-	testtier.Smoke(t)
-	t.Parallel()
-	testRollingUpgrade(t, testbuild.Commit(t, testbuild.LastRelease))
-}
-
-func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
+// TestClusterUpgradeCommand checks that cookies and learned sessions keep working while "weir cluster upgrade" replaces the last release,
+// and while it returns to it.
+func TestClusterUpgradeCommand(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	for _, commit := range []string{firstRolling, testbuild.FourthVersion, testbuild.FifthVersion} {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			testRollingUpgrade(t, testbuild.Commit(t, commit))
-		})
-	}
-}
-
-func testRollingUpgrade(t *testing.T, former string) {
+	former := testbuild.LastReleaseWeir(t)
 	present := testbuild.Weir(t)
 	l := startAffinityTestWith(t, 3, former)
 	for i := range 300 {
@@ -168,7 +151,7 @@ func TestRollingRestartAbortsOnProblem(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
-	v := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, testbuild.FirstVersion), NewBinary: c.Binary}
+	v := &harness.MixedCluster{Cluster: c}
 	c.WriteConf("upstream app { zone app 64k; }")
 	c.Start()
 	leader := c.Leader()
@@ -186,15 +169,6 @@ func TestRollingRestartAbortsOnProblem(t *testing.T) {
 		addServerViaEachNode(v)
 	}
 	refuses([]string{"no node was restarted", "/nowhere/weir"}, "upgrade", "--binary", "/nowhere/weir")
-
-	older := c.Nodes[slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return n != leader && n != follower })]
-	older.Quit()
-	v.StartWith(older, v.OldBinary)
-	v.AwaitFormed()
-	refuses([]string{"no node was restarted", "a version without rolling upgrades: " + older.Name + ";"}, "restart")
-	older.Quit()
-	v.StartWith(older, v.NewBinary)
-	v.AwaitFormed()
 
 	leader.HTTP = "nonsense;"
 	leader.WriteConf()

@@ -68,36 +68,6 @@ func TestUpgradeKeepsClusterLogins(t *testing.T) {
 	}
 }
 
-// TestUpgradeAcrossReplication upgrades from the last release whose old process gets no state from the new one, back to
-// it, and forward again.
-func TestUpgradeAcrossReplication(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	former := testbuild.Commit(t, testbuild.SecondVersion)
-	s := harness.StartLoginSite(t, 1, former)
-	n := s.Nodes[0]
-	var checks []func(*harness.Node)
-	var local, synced []string
-	for _, binary := range []string{s.Binary, former, s.Binary, s.Binary} {
-		for range 6 {
-			checks = append(checks, login(s, n))
-		}
-		local = append(local, s.AddKey(n, "local"))
-		synced = append(synced, s.AddKey(n, "synced"))
-		n.CLI("upgrade", "--binary", binary, "--watch", "300ms")
-		n.AdoptNewProcess()
-		for _, check := range checks {
-			check(n)
-		}
-		checkKeys(s, n, "local", local)
-		checkKeys(s, n, "synced", synced)
-	}
-	state, err := os.ReadFile(n.Path("keyval.json"))
-	if err != nil || !strings.Contains(string(state), local[0]) || strings.Contains(n.Log(), "[alert]") {
-		t.Errorf("state file: %v: %s\n%s", err, state, n.Log())
-	}
-}
-
 // get returns the response to a GET request with the cookie, if that is not empty. Its body is the backend's name.
 func get(s *harness.LoginSite, n *harness.Node, path, cookie string) (header http.Header, body string) {
 	s.T.Helper()
@@ -188,36 +158,61 @@ func addState(s *harness.LoginSite, on *harness.Node) (check func()) {
 	}
 }
 
-// TestUpgradeReleasedCluster upgrades three nodes of a release in place, one by one, and then downgrades them.
-// After each step every node must have all state created so far, by either version: added and drained servers, keyval
-// entries, learned sessions, cookie keys and its own cache.
-func TestUpgradeReleasedCluster(t *testing.T) {
-	testtier.Slow(t)
+// TestRollingUpgrade takes three nodes from the last release to the working tree, one by one, and then back. Meanwhile no request may
+// fail, and no user may reach another backend. After each step every node must have all state created so far, by either version: added
+// and drained servers, keyval entries, learned sessions, cookie keys and its own cache.
+func TestRollingUpgrade(t *testing.T) {
+	testtier.Smoke(t)
 	t.Parallel()
-	for _, release := range []string{testbuild.SecondVersion, testbuild.FourthVersion, testbuild.FifthVersion, testbuild.LastRelease} {
-		t.Run(release, func(t *testing.T) {
+	for name, replaceProcess := range map[string]func(*harness.Node){
+		"in place": func(n *harness.Node) {
+			n.CLI("upgrade", "--binary", n.Cluster.Binary, "--watch", "300ms")
+			n.AdoptNewProcess()
+		},
+		"by restart": func(n *harness.Node) {
+			n.Quit()
+			n.Start()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testUpgradeReleasedCluster(t, testbuild.Commit(t, release))
+			testRollingUpgrade(t, replaceProcess)
 		})
 	}
 }
 
-func testUpgradeReleasedCluster(t *testing.T, old string) {
-	s := harness.StartLoginSite(t, 3, old)
+// testRollingUpgrade needs a function that makes a node run the cluster's Binary.
+func testRollingUpgrade(t *testing.T, replaceProcess func(*harness.Node)) {
+	current := testbuild.Weir(t)
+	lastRelease := testbuild.LastReleaseWeir(t)
+	s := harness.StartLoginSite(t, 3, lastRelease)
 	var checks []func()
-	for _, binary := range []string{s.Binary, old} {
-		for _, n := range s.Nodes {
-			checks = append(checks, addState(s, n))
-			s.Settle() // the release replicates sessions asynchronously
-			n.CLI("upgrade", "--binary", binary, "--watch", "300ms")
-			n.AdoptNewProcess()
+	for _, n := range s.Nodes {
+		checks = append(checks, addState(s, n)) // it also waits for the cookie keys
+	}
+	traffic := startUserTraffic(s)
+	defer traffic.stop()
+	for _, s.Binary = range []string{current, lastRelease} {
+		for i, n := range s.Nodes {
+			replaceProcess(n)
 			s.AwaitFormed()
+			checkRunsBinary(n, s.Binary)
+			next := s.Nodes[(i+1)%len(s.Nodes)] // it runs the other version, unless n was the last node
+			checks = append(checks, addState(s, n), addState(s, next))
 			for _, check := range checks {
 				check()
 			}
+			traffic.awaitVisits()
 		}
 	}
 	for _, n := range s.Nodes {
 		n.CheckNoFormatErrors()
+	}
+}
+
+func checkRunsBinary(n *harness.Node, want string) {
+	n.Cluster.T.Helper()
+	if got, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", n.PID())); err != nil || got != want {
+		n.Cluster.T.Fatalf("%s runs %s, want %s: %v", n.Name, got, want, err)
 	}
 }

@@ -15,16 +15,13 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// release is the chart and the image of an earlier version.
-type release struct {
-	chart, image string
-	secret       string // the name of the Secret with the cluster secret
-}
+// release is the chart and the image of the last release.
+type release struct{ chart, image string }
 
-func (e *environment) addRelease(commit, secret string) release {
-	r := release{chart: e.T.TempDir(), image: "weir-" + commit, secret: secret}
-	e.Must(testbuild.ExtractTar(bytes.NewReader(program.GitArchive(e.T, chartDir(), commit)), r.chart))
-	e.AddImage(r.image, testbuild.Commit(e.T, commit))
+func (e *environment) addLastRelease() release {
+	r := release{chart: e.T.TempDir(), image: "weir-" + testbuild.LastRelease}
+	e.Must(testbuild.ExtractTar(bytes.NewReader(program.GitArchive(e.T, chartDir(), testbuild.LastRelease)), r.chart))
+	e.AddImage(r.image, testbuild.LastReleaseWeir(e.T))
 	return r
 }
 
@@ -32,8 +29,7 @@ func (e *environment) addRelease(commit, secret string) release {
 func TestChartInstallation(t *testing.T) {
 	testtier.Slow(t)
 	e := startEnvironment(t)
-	fourth := e.addRelease(testbuild.FourthVersion, "weir-ingress") // its chart generated the cluster secret itself
-	last := e.addRelease(testbuild.LastRelease, "weir-ingress-cluster")
+	last := e.addLastRelease()
 	t.Run("Validation", func(t *testing.T) { testChartValidation(t, e) })
 	run := func(name string, test func(*testing.T)) {
 		t.Run(name, func(t *testing.T) {
@@ -41,10 +37,10 @@ func TestChartInstallation(t *testing.T) {
 			test(t)
 		})
 	}
-	run("Helm", func(t *testing.T) { testHelmUpgrade(t, e, fourth) })
-	run("Apply", func(t *testing.T) { testAppliedUpgrade(t, e, fourth) })
+	run("Helm", func(t *testing.T) { testHelmUpgrade(t, e, last) })
+	run("Apply", func(t *testing.T) { testAppliedUpgrade(t, e, last) })
 	run("Short", func(t *testing.T) { // one after the other, so that the long ones need not wait for their turn
-		t.Run("HelmFromLastRelease", func(t *testing.T) { upgradeWithHelm(t, e, "last", last) })
+		t.Run("FormerSecret", func(t *testing.T) { testFormerSecret(t, e) })
 		t.Run("AdmissionPolicy", func(t *testing.T) { testAdmissionPolicy(t, e) })
 	})
 }
@@ -93,21 +89,17 @@ func (c *controller) clusterValues(image string) string {
   ingressClass: {name: %s, controller: example.test/%[2]s}, image: {repository: %[3]s}}`, c.replicas, c.class, image)
 }
 
-// upgradeWithHelm installs a release, and upgrades it with its own values.
-func upgradeWithHelm(t *testing.T, e *environment, class string, from release) *site {
-	s := (&controller{environment: e, class: class, replicas: 2}).newSite(t)
+// testHelmUpgrade installs a release, and upgrades it with its own values.
+func testHelmUpgrade(t *testing.T, e *environment, from release) {
+	s := (&controller{environment: e, class: "helm", replicas: 2}).newSite(t)
 	e.AddNamespace(s.class, "restricted")
-	_, err := e.Helm("install", "weir", from.chart, "-n", s.class, "-f", e.WriteFile(class+".yaml", s.clusterValues(from.image)))
+	_, err := e.Helm("install", "weir", from.chart, "-n", s.class, "-f", e.WriteFile("helm.yaml", s.clusterValues(from.image)))
 	s.must(err)
-	s.checkUpgrade(from, func() error {
+	s.checkUpgrade(func() error {
 		_, err := e.Helm("upgrade", "weir", chartDir(), "-n", s.class, "--reuse-values", "--set", "image.repository=weir")
 		return err
 	})
-	return s
-}
 
-func testHelmUpgrade(t *testing.T, e *environment, from release) {
-	s := upgradeWithHelm(t, e, "helm", from)
 	impaired, healthy := s.pods()[0], s.pods()[1]
 	s.await(fromOther, func() string { return s.ask(healthy, "28080", "/") })
 	e.Network.Block(impaired.Host, e.Control)
@@ -116,7 +108,7 @@ func testHelmUpgrade(t *testing.T, e *environment, from release) {
 	e.Network.Heal()
 	s.await(`\A200`, func() string { return s.ask(impaired, "10254", "/healthz") })
 
-	_, err := e.Helm("rollback", "weir", "-n", s.class)
+	_, err = e.Helm("rollback", "weir", "-n", s.class)
 	s.must(err)
 	s.awaitDataOnAll(impaired, healthy)
 }
@@ -128,22 +120,36 @@ func testAppliedUpgrade(t *testing.T, e *environment, from release) {
 		return e.Apply(s.class, renderChart(t, dir, s.class, s.clusterValues(image)))
 	}
 	s.must(apply(from.chart, from.image))
-	s.checkUpgrade(from, func() error { return apply(chartDir(), "weir") })
+	s.checkUpgrade(func() error { return apply(chartDir(), "weir") })
 	for _, s.replicas = range []int{1, 5} {
 		s.must(apply(chartDir(), "weir"))
 		s.awaitDataOnAll()
 	}
 }
 
+// testFormerSecret checks that the cluster keeps a secret that is stored under the name of the StatefulSet, as the chart of 0.1.0 left it.
+func testFormerSecret(t *testing.T, e *environment) {
+	s := (&controller{environment: e, class: "former", replicas: 1}).newSite(t)
+	e.AddNamespace(s.class, "restricted")
+	s.must(e.Apply(s.class, fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: weir-ingress}, stringData: {cluster.secret: %q}}`,
+		strings.Repeat("0123456789abcdef", 4))))
+	s.must(e.Apply(s.class, renderChart(t, chartDir(), s.class, s.clusterValues("weir"))))
+	_, err := s.AwaitPods(t.Context(), s.class, "weir", s.replicas)
+	s.must(err)
+	if got := s.clusterSecret("weir-ingress-cluster"); got == "" || got != s.clusterSecret("weir-ingress") {
+		t.Error("the cluster has another secret")
+	}
+}
+
 // checkUpgrade checks that an upgrade replaces all pods, and keeps the secret, the replicated data and the pods of sticky clients.
-func (s *site) checkUpgrade(from release, upgrade func() error) {
+func (s *site) checkUpgrade(upgrade func() error) {
 	s.t.Helper()
 	old, err := s.AwaitPods(s.t.Context(), s.class, "weir", s.replicas)
 	s.must(err)
 	s.await(`of cluster ingress: healthy`, weirOutput(old[0], "status"))
 	_, err = old[0].Exec("weir", "token", "create", "before-upgrade", "--role", "viewer")
 	s.must(err)
-	want := s.clusterSecret(from.secret)
+	want := s.clusterSecret("weir-ingress-cluster")
 	s.add("affinity: cookie", "path: /own ;; affinity: cookie")
 	first := s.do("/own")
 	s.must(upgrade())
@@ -152,7 +158,7 @@ func (s *site) checkUpgrade(from release, upgrade func() error) {
 		request := "/own | Cookie: " + regexp.MustCompile(`INGRESSCOOKIE=[^;]*`).FindString(first)
 		s.expectAt(s.pods()[0], request, regexp.MustCompile(`(?m)^pod: .*`).FindString(first))
 	}
-	if want == "" || s.clusterSecret(from.secret) != want || s.clusterSecret("weir-ingress-cluster") != want {
+	if want == "" || s.clusterSecret("weir-ingress-cluster") != want {
 		s.t.Error("the upgrade has changed the secret")
 	}
 }

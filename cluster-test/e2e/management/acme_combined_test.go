@@ -10,7 +10,6 @@ import (
 	"github.com/quic-go/quic-go/http3"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
@@ -60,39 +59,5 @@ func TestACMEInSharedConfig(t *testing.T) {
 	if c.awaitServed("web.test") != serial {
 		t.Error("the certificate has changed")
 	}
-	c.endpoint.checkOrders(t, 1)
-}
-
-// TestACMEWaitsForOlderNode checks that a node of the second release keeps following the log while the others want a
-// certificate, and that the order is placed once it is upgraded.
-func TestACMEWaitsForOlderNode(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	c := newACMECluster(t, nil)
-	v := &harness.MixedCluster{Cluster: c.Cluster, OldBinary: testbuild.Commit(t, testbuild.SecondVersion), NewBinary: c.Binary}
-	old := c.Nodes[2]
-	c.Nodes[0].Start()
-	c.Nodes[1].Start()
-	v.StartWith(old, v.OldBinary)
-	c.AwaitFormed()
-	c.configure(autoServer("TLS", "web.test", ""))
-	c.reload(c.Nodes[:2]...)
-	c.Await("a leader of the new version to postpone the order", func() error {
-		if c.Leader() == old {
-			_, err := old.Client().TransferLeadership(t.Context())
-			return fmt.Errorf("the older node leads: %v", err)
-		}
-		if !strings.Contains(c.Nodes[0].Log()+c.Nodes[1].Log(), "which the weir version on "+old.Name+" does not support") {
-			return fmt.Errorf("no message names %s", old.Name)
-		}
-		return nil
-	})
-	c.endpoint.checkOrders(t, 0)
-	if log := old.Log(); strings.Contains(log, "[alert]") || strings.Contains(log, "[emerg]") {
-		t.Errorf("the older node has failed:\n%s", log)
-	}
-	old.Quit()
-	old.Start()
-	c.awaitServed("web.test")
 	c.endpoint.checkOrders(t, 1)
 }

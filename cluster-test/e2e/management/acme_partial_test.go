@@ -39,7 +39,7 @@ func TestACMERenewalWithoutAMovedName(t *testing.T) {
 func TestPartialCertificateInACluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	lastRelease := testbuild.Commit(t, testbuild.FifthVersion)
+	lastRelease := testbuild.LastReleaseWeir(t)
 	c := newACMECluster(t, nil)
 	current := c.Binary
 	old := newTestCertificate(t, "old.test")
@@ -85,7 +85,7 @@ func TestPartialCertificateInACluster(t *testing.T) {
 	restart(current, c.Leader())
 	expectPrevious(c.Nodes...)
 	restart(lastRelease, c.Nodes[0])
-	expectPrevious(c.Nodes[1:]...)
+	expectPrevious(c.Nodes...)
 
 	restart(lastRelease, c.Nodes[1:]...)
 	failures := func() (count int) {

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -8,18 +9,15 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/common/expfmt"
 	prommodel "github.com/prometheus/common/model"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/lb/stats"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -165,38 +163,59 @@ func TestClusterStats(t *testing.T) {
 	checkContains(t, "routes", get("/api/weir/1/routes"), `"missing":[{"node":"`+two.Name+`","reason":"unreachable"}]`)
 }
 
-// TestStatsWithOlderNode checks that the views name a node of a released version and still show its traces.
-func TestStatsWithOlderNode(t *testing.T) {
+// TestStatsInMixedCluster checks that a node of either version shows the counters, requests, servers and certificates of both.
+func TestStatsInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := harness.NewCluster(t, 2)
-	v := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, testbuild.SecondVersion), NewBinary: c.Binary}
+	mixed := harness.NewMixedCluster(c)
 	for _, n := range c.Nodes {
-		n.HTTP = fmt.Sprintf(`trace_requests 10; server { listen %s; location / { return 503; } location /api/ { api; } }`, n.Addr)
+		writeCertificate(n, time.Now().Add(-time.Hour), 90)
+		n.HTTP = fmt.Sprintf(`trace_requests 10; upstream app { zone app 64k; server 127.0.0.1:9; }
+			server { listen %s; listen %s ssl; ssl_certificate site.pem; ssl_certificate_key site.pem;
+				location / { return 503; } location /api/ { api; } }`, n.Addr, harness.FreeAddress(t))
 		n.WriteConf()
 	}
-	current, older := c.Nodes[0], c.Nodes[1]
-	v.StartWith(current, v.NewBinary)
-	v.StartWith(older, v.OldBinary)
+	mixed.StartWith(c.Nodes[0], mixed.NewBinary)
+	mixed.StartWith(c.Nodes[1], mixed.OldBinary)
 	c.AwaitFormed()
 	for _, n := range c.Nodes {
 		apiRequest(t, http.MethodGet, "http://"+n.Addr+"/at/"+n.Name, "")
 	}
+	bothNodes := []string{`"node":"n1"`, `"node":"n2"`}
 	for _, n := range c.Nodes {
-		c.Await("the traces of both nodes", func() error {
-			if got := apiRequest(t, http.MethodGet, "http://"+n.Addr+"/api/weir/1/requests", "").body; strings.Count(got, "/at/") != 2 {
-				return fmt.Errorf("%s responds with %s", n.Name, got)
-			}
-			return nil
-		})
-	}
-	c.Await("the counts of the current node, and the older one as missing", func() error { // it is "unreachable" if it responds late
-		a, err := current.Client().TrafficCounters(t.Context())
-		if err != nil || !slices.Equal(a.Missing, []admin.MissingNode{{Node: older.Name, Reason: admin.ReasonOlderVersion}}) ||
-			a.ByNode[0].Series[0].Key.Kind != stats.Total {
-			return fmt.Errorf("got %+v, %v", a, err)
+		for path, want := range map[string][]string{
+			"requests":          {"/at/n1", "/at/n2"},
+			"routes?kind=total": {`"nodes":["n1","n2"]`, `"requests":2,`},
+			"server-states":     bothNodes,
+			"certificates":      bothNodes,
+		} {
+			c.Await(path+" of both nodes on "+n.Name, func() error {
+				return harness.ContainsAll(getComplete(n, "/api/weir/2/"+path), want...)
+			})
 		}
-		return nil
-	})
-	checkContains(t, "weir top with an older weir", older.CLI("top"), "requests/s")
+		awaitStatsEvents(n, bothNodes...)
+		mixed.WithEachBinary(func() { checkContains(t, "weir top", cliComplete(n, "top"), "requests/s", "!not included") })
+	}
+}
+
+// awaitStatsEvents reads the node's event stream until its statistics have had all the texts.
+func awaitStatsEvents(n *harness.Node, want ...string) {
+	t := n.Cluster.T
+	t.Helper()
+	response, err := (&http.Client{Timeout: harness.Timeout}).Get("http://" + n.Addr + "/api/weir/2/events")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	var stats string
+	lines := bufio.NewScanner(response.Body)
+	for harness.ContainsAll(stats, want...) != nil {
+		if !lines.Scan() {
+			t.Fatalf("the statistics of %s lack one of %q: %v", n.Name, want, lines.Err())
+		}
+		if lines.Text() == "event: stats" && lines.Scan() {
+			stats += lines.Text()
+		}
+	}
 }

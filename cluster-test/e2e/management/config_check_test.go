@@ -161,17 +161,3 @@ func TestIfVersionAndExitCode(t *testing.T) {
 	}
 	c.expect(lagging, 4, "", "diff", c.site("first", ""), "--exit-code")
 }
-
-func TestOlderNodeRefusesIfVersion(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	c := newSharedCluster(t, 1, "")
-	n := c.Nodes[0]
-	c.Binary = testbuild.Commit(t, testbuild.ThirdVersion)
-	c.start()
-	c.Binary = testbuild.Weir(t)
-	c.expect(n, 1, "too old for --if-version", "apply", c.site("second", ""), "--now", "--if-version", "1")
-	c.expect(n, 1, "too old for --if-version", "rollback", "--if-version", "0")
-	c.expect(n, 7, "", "diff", c.site("second", ""), "--exit-code")
-	c.expect(n, 0, "1\n", "version")
-}

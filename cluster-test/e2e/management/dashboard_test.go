@@ -291,7 +291,7 @@ func (d *dashboardTest) checkCluster() {
 func (d *dashboardTest) checkFailover() {
 	report := fmt.Sprintf(`{ addresses: [{ kind: 'virtual_ip', address: '192.0.2.1', nodes: [
 		{ node: 'n1', role: 'holder', since: new Date().toISOString(), reason: 'is preferred (prefer=n1)' },
-		{ node: 'n2', role: 'next', can_take: 'unknown', reason: 'runs an older release, which cannot check whether it reaches the upstreams' },
+		{ node: 'n2', role: 'next', can_take: 'unknown', reason: 'does not respond' },
 		{ node: %[1]q, role: 'standby', can_take: 'no', reason: 'cannot reach upstream %[1]s (connect() to 10.0.0.11:8080 timed out)' }] }] }`, markup)
 	for _, w := range []window{d.desktop, d.phone} {
 		w.eval(`{ const real = fetch; window.loads = { failover: 0, cluster: 0 }; window.restoreFetch = () => { window.fetch = real; };

@@ -8,7 +8,6 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/debugtest"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/capability"
 )
@@ -33,12 +32,12 @@ func awaitMembership(c *harness.Cluster, caller, server *harness.Node) {
 	})
 }
 
-// TestDebugArchiveBesideOlderNode runs the command of the guide on real processes, with an error log that cannot be read back.
-func TestDebugArchiveBesideOlderNode(t *testing.T) {
+// TestDebugArchiveInMixedCluster runs the command of the guide on real processes, with an error log that cannot be read back.
+func TestDebugArchiveInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
-	mixed := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, testbuild.SecondVersion), NewBinary: c.Binary}
+	mixed := harness.NewMixedCluster(c)
 	c.Configure(`server { listen LISTEN; error_log stderr; location / { return 200; }
 		location /cart { proxy_pass http://127.0.0.1:9/$cookie_id/$http_authorization; } }`)
 	mixed.StartWith(c.Nodes[2], mixed.OldBinary)
@@ -52,7 +51,7 @@ func TestDebugArchiveBesideOlderNode(t *testing.T) {
 	file := c.Nodes[0].Path("report.tar.gz")
 	command := strings.TrimPrefix(harness.CodeBlocks(t, "docs/guides/reporting-bugs.md", "")[0].Text, "sudo weir ")
 	args := strings.Fields(strings.Replace(command, "report.tar.gz", file, 1) + " --cpu-profile 100ms")
-	if output := c.Nodes[0].CLI(args...); !strings.Contains(output, "nodes: n1, n2\nmissing: nodes/n3: runs an older version\n") {
+	if output := c.Nodes[0].CLI(args...); !strings.Contains(output, "nodes: n1, n2, n3\n") {
 		t.Error(output)
 	}
 	files := debugtest.ReadArchive(t, file)
@@ -67,10 +66,10 @@ func TestDebugArchiveBesideOlderNode(t *testing.T) {
 		}
 	}
 
-	if output := c.Nodes[2].CLI(args...); !strings.Contains(output, "missing: nodes: the queried node runs an older version") {
+	if output := c.Nodes[2].CLI(args...); !strings.Contains(output, "nodes: n1, n2, n3\n") {
 		t.Error(output)
 	}
 	if status := debugtest.ReadArchive(t, file)["cluster/status.json"]; !strings.Contains(status, `"node": "n3"`) {
-		t.Errorf("the status of the older node: %s", status)
+		t.Errorf("the status of the last release: %s", status)
 	}
 }

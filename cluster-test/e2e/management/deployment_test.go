@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
@@ -66,19 +65,24 @@ func TestRollThroughServerNeedsOperator(t *testing.T) {
 	}
 }
 
-func TestOlderNodeMakesUseOfServersUnknown(t *testing.T) {
+// A node of either version must know that the other one does not use a server.
+func TestReleaseWaitsUntilIdleInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := newRoutedCluster(t, "")
-	mixed := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, testbuild.SecondVersion), NewBinary: c.Binary}
-	old := c.Nodes[1]
-	mixed.StartWith(old, mixed.OldBinary)
-	c.Nodes[0].Start()
-	c.AwaitFormed()
-	c.Nodes[0].AwaitOutput("the counters are incomplete, because node "+old.Name+" runs an older version", "upstream", "list")
-	old.AwaitOutput("the counters are those of one node", "upstream", "list")
-	promote := exec.CommandContext(t.Context(), mixed.NewBinary, "release", "promote", "app", "--until-idle", "1s", "-p", old.Path(""), "-c", "weir.conf")
-	if out, err := promote.CombinedOutput(); err == nil || !strings.Contains(string(out), "lacks --until-idle") {
-		t.Errorf("the older node: %v: %s", err, out)
+	for name, leader := range map[string]int{"current leader": 0, "leader of the last release": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newRoutedCluster(t, "")
+			mixed := harness.NewMixedCluster(c)
+			mixed.StartWith(c.Nodes[0], mixed.NewBinary)
+			mixed.StartWith(c.Nodes[1], mixed.OldBinary)
+			c.AwaitFormed()
+			n := c.Nodes[leader]
+			mixed.MakeLeader(n)
+			n.CLI("upstream", "drain", "app", "b", "--until-idle", "100ms")
+			n.CLI("release", "start", "app", "--to", "next", "--until-idle", "1s")
+			n.CLI("release", "promote", "app")
+			n.AwaitOutput("promoted", "release", "status")
+		})
 	}
 }

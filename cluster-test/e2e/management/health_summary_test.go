@@ -186,19 +186,25 @@ func TestHistorySurvivesReloadAndUpgrade(t *testing.T) {
 	}
 }
 
-// TestStatusOfReleasedNodes runs "weir status" against the last release, and beside it.
-func TestStatusOfReleasedNodes(t *testing.T) {
+// TestStatusInMixedCluster runs "weir status" of both versions against the last release, and beside it.
+func TestStatusInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	s := harness.StartLoginSite(t, 2, testbuild.Commit(t, testbuild.SecondVersion))
-	awaitStatus := func(want ...string) {
-		s.Await("the status", func() error {
-			text, _ := s.Nodes[0].Status()
-			return harness.ContainsAll(text, want...)
-		})
+	s := harness.StartLoginSite(t, 2, testbuild.LastReleaseWeir(t))
+	mixed := harness.NewMixedCluster(s.Cluster)
+	awaitHealthy := func() {
+		for _, n := range s.Nodes {
+			s.Await("the status of "+n.Name, func() error {
+				text, exitCode := n.Status()
+				if exitCode != 0 || strings.Contains(text, "incomplete") {
+					return fmt.Errorf("exit code %d: %s", exitCode, text)
+				}
+				return harness.ContainsAll(text, ": healthy")
+			})
+		}
 	}
-	awaitStatus(": healthy")
+	mixed.WithEachBinary(awaitHealthy)
 	s.Nodes[0].CLI("upgrade", "--binary", s.Binary, "--watch", "300ms")
 	s.Nodes[0].AdoptNewProcess()
-	awaitStatus("incomplete: no report from node n2 (runs an older version)")
+	mixed.WithEachBinary(awaitHealthy)
 }

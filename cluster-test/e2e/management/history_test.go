@@ -18,9 +18,6 @@ import (
 	"github.com/weir-lb/weir/node/monitor"
 )
 
-// memoryOnlyHistoryVersion is the last release that neither saves nor copies its history.
-const memoryOnlyHistoryVersion = "c16165d"
-
 // historySite is a cluster whose location /fail responds with 503.
 type historySite struct {
 	*harness.Cluster
@@ -173,16 +170,15 @@ func TestHistoryWithUnusableFiles(t *testing.T) {
 	}
 }
 
-// An older process takes over the history of its predecessor, of which the other nodes have copies.
+// A process of the last release takes over the history of its predecessor, of which the other nodes have copies.
 func TestHistoryCountsOnceAcrossDowngradeAndRollback(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	older := testbuild.Commit(t, memoryOnlyHistoryVersion)
 	s := newHistorySite(t, 2)
 	s.Start()
 	one, two := s.Nodes[0], s.Nodes[1]
 	one.CLI("-s", "reload")
-	for _, binary := range []string{older, s.Binary} {
+	for _, binary := range []string{testbuild.LastReleaseWeir(t), s.Binary} {
 		s.fail(one)
 		s.awaitHistory(two, 1)
 		one.CLI("upgrade", "--binary", binary, "--watch", "300ms")

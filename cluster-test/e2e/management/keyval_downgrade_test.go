@@ -8,17 +8,16 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// TestKeyvalStateFileAcrossVersions passes a large state file back and forth between this version and the last one
-// that always rewrote it, by restart after a crash and by upgrade.
+// TestKeyvalStateFileAcrossVersions passes a large state file back and forth between this version and the last release,
+// by restart after a crash and by upgrade.
 func TestKeyvalStateFileAcrossVersions(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := harness.NewCluster(t, 1)
-	v := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, testbuild.SecondVersion), NewBinary: c.Binary}
+	v := harness.NewMixedCluster(c)
 	n := c.Nodes[0]
 	n.HTTP = fmt.Sprintf(`keyval_zone zone=flags:8m state=flags.json; server { listen %s; location /api/ { api write=on; } }`, n.Addr)
 	n.WriteConf()

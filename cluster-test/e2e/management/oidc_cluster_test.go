@@ -174,7 +174,7 @@ func TestOIDCWithoutQuorumOrProvider(t *testing.T) {
 func TestLastReleaseReadsSessionWithOldUserInfo(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	lastRelease := testbuild.Commit(t, testbuild.LastRelease)
+	lastRelease := testbuild.LastReleaseWeir(t)
 	c := &oidcCluster{Cluster: harness.NewCluster(t, 3), provider: oidctest.Start(t), transport: &http.Transport{}}
 	t.Cleanup(c.transport.CloseIdleConnections)
 	c.provider.Behave(oidctest.Behavior{TokenLifetime: 5 * time.Second})

@@ -15,14 +15,10 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/monitor"
 )
-
-// coarseLatencyVersion is the released commit whose statistics have only the coarse latency buckets.
-const coarseLatencyVersion = "c16165d"
 
 // requestsPerNode is the number of requests that percentileCluster.send sends to each node.
 const requestsPerNode = 20
@@ -95,9 +91,9 @@ func (c *percentileCluster) loggedP95() float64 {
 	return times[int(math.Ceil(0.95*float64(len(times))))-1]
 }
 
-// awaitStats waits until the routes, history and releases of each node count every request, with a p95 that is within the
-// given share of the access logs'.
-func (c *percentileCluster) awaitStats(tolerance float64) {
+// awaitStats waits until the routes, history and releases of each node count every request, with a p95 that is within 5%
+// of the access logs'.
+func (c *percentileCluster) awaitStats() {
 	c.T.Helper()
 	for _, n := range c.Nodes {
 		c.Await("the statistics on "+n.Name, func() error {
@@ -124,7 +120,7 @@ func (c *percentileCluster) awaitStats(tolerance float64) {
 			}
 			want := c.loggedP95()
 			for _, got := range []float64{route.Latency.P95, *total.P95, max(sides.Stable.P95, sides.Canary.P95)} {
-				if math.Abs(got-want) > tolerance*want {
+				if math.Abs(got-want) > 0.05*want {
 					return fmt.Errorf("got a p95 of %v ms, want %v in %+v, %+v and %+v", got, want, route, total, sides)
 				}
 			}
@@ -141,31 +137,30 @@ func TestPercentilesMatchAccessLog(t *testing.T) {
 	c.Start()
 	c.startRelease()
 	c.send()
-	c.awaitStats(0.05)
+	c.awaitStats()
 	c.Nodes[0].Upgrade()
-	c.awaitStats(0.05)
+	c.awaitStats()
 }
 
-// TestPercentilesWithCoarseVersion checks that no request is lost between nodes and processes with and without the fine
-// histogram, in an upgrade and in a downgrade.
-func TestPercentilesWithCoarseVersion(t *testing.T) {
+// TestPercentilesInMixedCluster checks that no request is lost between nodes and processes of two versions, in an upgrade and in a
+// downgrade.
+func TestPercentilesInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := newPercentileCluster(t)
-	v := &harness.MixedCluster{Cluster: c.Cluster, OldBinary: testbuild.Commit(t, coarseLatencyVersion), NewBinary: c.Binary}
+	v := harness.NewMixedCluster(c.Cluster)
 	for _, n := range c.Nodes {
 		v.StartWith(n, v.OldBinary)
 	}
 	c.startRelease()
 	c.send()
-	const coarse = 1.5 // the widest coarse bucket
 	for _, binary := range []string{v.NewBinary, v.OldBinary} {
 		n := c.Nodes[0]
 		n.CLI("upgrade", "--watch", "500ms", "--binary", binary)
 		n.AdoptNewProcess()
 		c.AwaitFormed()
 		c.send()
-		c.awaitStats(coarse)
+		c.awaitStats()
 		checkContains(t, "weir top", cliComplete(n, "top"), "p95", "!not included")
 	}
 }

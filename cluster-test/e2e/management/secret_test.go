@@ -202,14 +202,14 @@ func TestNodeKilledWhileValidatingSecretServesAgain(t *testing.T) {
 	c.awaitKey("two")
 }
 
-func TestStoredSecretBesideOlderNode(t *testing.T) {
+func TestStoredSecretInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := newSecretCluster(t, 2)
 	current := c.Nodes[0]
 	old := c.Nodes[1]
 	newBinary := c.Binary
-	c.Binary = testbuild.Commit(t, testbuild.ThirdVersion)
+	c.Binary = testbuild.LastReleaseWeir(t)
 	old.Launch()
 	c.Binary = newBinary
 	current.Launch()
@@ -218,13 +218,11 @@ func TestStoredSecretBesideOlderNode(t *testing.T) {
 	c.AwaitFormed()
 	c.mustApply(current, c.site("first", ""), "--now")
 
-	c.setKey(old, "one", 1, "older version that lacks this command")
 	c.setKey(current, "one", 0, "stored secret api_key")
-	site := c.site("second", c.keyLocation())
-	c.run(current, "", 1, "the weir version on node "+old.Name+" does not support stored secrets", "config", "apply", site, "--now")
-	old.Quit()
-	old.Start()
-	c.AwaitFormed()
-	c.run(current, "", 0, "is active", "config", "apply", site, "--now")
+	c.run(old, "", 0, "is active", "config", "apply", c.site("second", c.keyLocation()), "--now")
+	c.awaitKey("one")
+	c.setKey(old, "two", 0, "version 3 is active", "--now")
+	c.awaitKey("two")
+	c.setKey(current, "one", 0, "version 4 is active", "--now")
 	c.awaitKey("one")
 }

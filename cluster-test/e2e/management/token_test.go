@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -188,42 +187,32 @@ func TestRoleSurvivesForwarding(t *testing.T) {
 	}
 }
 
-func TestTokensBesideOlderNodes(t *testing.T) {
+func TestTokensInMixedCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	for commit, want := range map[string]string{
-		testbuild.SecondVersion: "the weir version on n2 does not support this",
-		testbuild.ThirdVersion:  "created token ci",
-		testbuild.FourthVersion: "created token ci",
-	} {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			c := harness.NewCluster(t, 2)
-			mixed := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, commit), NewBinary: c.Binary}
-			current := c.Nodes[0]
-			old := c.Nodes[1]
-			c.Configure(tokenAPIConf)
-			old.HTTP = strings.Replace(old.HTTP, " tokens=on", "", 1)
-			old.WriteConf()
-			mixed.StartWith(old, mixed.OldBinary)
-			current.Start()
-			c.AwaitFormed()
-			mixed.MakeLeader(old)
-			c.AwaitFormed()
-			current.AwaitOutput(want, "token", "create", "ci", "--role", "admin")
-			if commit == testbuild.SecondVersion {
-				return
-			}
-			user := bearerOf(current, "/api", "deploy", admin.RoleAdmin)
-			user.expect("GET /weir/2/tokens", `^200.*"ci".*"deploy"`)
-			backup := filepath.Join(c.Dir, "backup")
-			current.CLI("backup", backup)
-			if got := current.CLI("token", "revoke", "deploy"); got != "revoked token deploy\n" {
-				t.Errorf("got %s", got)
-			}
-			old.CLI("restore", backup)
-			user.expect("GET /weir/2/access", "^401")
-			old.CheckNoFormatErrors()
-		})
+	c := harness.NewCluster(t, 2)
+	mixed := harness.NewMixedCluster(c)
+	current := c.Nodes[0]
+	old := c.Nodes[1]
+	c.Configure(tokenAPIConf)
+	mixed.StartWith(old, mixed.OldBinary)
+	current.Start()
+	c.AwaitFormed()
+	mixed.MakeLeader(old)
+	c.AwaitFormed()
+	old.AwaitOutput("created token ci", "token", "create", "ci", "--role", "admin")
+	user := bearerOf(current, "/api", "deploy", admin.RoleAdmin)
+	for _, n := range c.Nodes {
+		user.at(n, "/api").expect("GET /weir/2/tokens", `^200.*"ci".*"deploy"`)
+	}
+	backup := filepath.Join(c.Dir, "backup")
+	current.CLI("backup", backup)
+	if got := current.CLI("token", "revoke", "deploy"); got != "revoked token deploy\n" {
+		t.Errorf("got %s", got)
+	}
+	old.CLI("restore", backup)
+	for _, n := range c.Nodes {
+		user.at(n, "/api").expect("GET /weir/2/access", "^401")
+		n.CheckNoFormatErrors()
 	}
 }

@@ -2,7 +2,6 @@ package traffic
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -231,27 +230,23 @@ func TestMeasureHTTP3ReloadsAndUpgrades(t *testing.T) {
 	measured.Record(t, "reloads and upgrades under HTTP/3 traffic", 1, changeUnderHTTP3Load(t, 100, 20))
 }
 
-// TestHTTP3AcrossReleaseWithoutIt upgrades from the last release without HTTP/3, back to it, and forward again while the
-// first process with HTTP/3 still has the UDP port.
-func TestHTTP3AcrossReleaseWithoutIt(t *testing.T) {
+// TestHTTP3AcrossVersions upgrades from the last release, back to it, and forward again, while each old process has a connection.
+func TestHTTP3AcrossVersions(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	former := testbuild.Commit(t, testbuild.SecondVersion)
-	s := startQUICSite(t, former)
-	s.upgrade(testbuild.Weir(t))
-	check := s.hold()
-	s.upgrade(former)
-	s.upgrade(testbuild.Weir(t))
-	tcp := &http.Client{Timeout: harness.Timeout, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	_, err := harness.GetBody(t.Context(), tcp, "https://"+s.Addr+"/")
-	if err != nil || !strings.Contains(s.log(), "clients will use TCP until the port is free") {
+	lastRelease := testbuild.LastReleaseWeir(t)
+	s := startQUICSite(t, lastRelease)
+	var checks []func()
+	for _, binary := range []string{testbuild.Weir(t), lastRelease, testbuild.Weir(t)} {
+		checks = append(checks, s.hold())
+		s.upgrade(binary)
+	}
+	if _, err := harness.NewHTTP3Client(t, nil, s.Addr).Send(t.Context(), ""); err != nil {
 		t.Fatal(err, s.log())
 	}
 	s.release()
-	check()
-	c := harness.NewHTTP3Client(t, nil, s.Addr)
-	if err := harness.WaitFor(t.Context(), func() error { _, err := c.Send(t.Context(), ""); return err }); err != nil {
-		t.Fatal(err, s.log())
+	for _, check := range checks {
+		check()
 	}
 }
 

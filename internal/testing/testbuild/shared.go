@@ -23,7 +23,7 @@ func CopyWorkingTree(output string) error {
 	return copyFromWorkingTree("weir", "./cmd/weir", testFlags(), output)
 }
 
-// CopyCommit is Commit for a program that is not a test. It copies the shared build to output.
+// CopyCommit builds weir from a commit in the git history, for a program that is not a test. It copies the shared build to output.
 func CopyCommit(commit, output string) error {
 	shared := sharedPath(commit)
 	err := createOnce(shared, func(built string) error {

@@ -1,4 +1,4 @@
-// Package testbuild builds the programs that tests run: weir from the working tree, earlier releases, and tools. The test
+// Package testbuild builds the programs that tests run: weir from the working tree, the last release, and tools. The test
 // processes of one user share each build, so a program is compiled and linked once, however many packages need it.
 //
 // A package that uses it calls [Main] from TestMain.

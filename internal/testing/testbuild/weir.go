@@ -11,18 +11,9 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// The released commits. The current binary must read what they stored and form a cluster with them; see docs/internals/formats.md.
-const (
-	FirstVersion  = "ff70aba" // all formats are version 1; it has no "weir upgrade", so it is upgraded by a restart
-	SecondVersion = "262c154"
-	ThirdVersion  = "c16165d"
-	FourthVersion = "983fe817" // the last build of 0.1.0
-	FifthVersion  = "32f110e6" // 0.2.0
-	SixthVersion  = "83c9eb89" // 0.3.0
-
-	// LastRelease is the release that users upgrade from.
-	LastRelease = SixthVersion
-)
+// LastRelease is the commit of 0.3.0, the release that users upgrade from. The working tree must form a cluster with it, and take over
+// from its processes. Tests run no earlier release.
+const LastRelease = "83c9eb89"
 
 // Weir returns the path of weir, built from the working tree. The kind of build depends on the make target:
 //
@@ -67,15 +58,15 @@ func buildWorkingTree(t *testing.T, name, pkg, flags string) string {
 	})
 }
 
-// Commit returns the path of weir, built from a commit in the git history.
-func Commit(t *testing.T, commit string) string {
+// LastReleaseWeir returns the path of weir, built from LastRelease in the git history.
+func LastReleaseWeir(t *testing.T) string {
 	t.Helper()
 	testtier.NoRace(t)
-	shared := buildOnce(t, sharedPath(commit), func(output string) {
+	shared := buildOnce(t, sharedPath(LastRelease), func(output string) {
 		program.Require(t, "go")
-		must(t, buildArchive(program.GitArchive(t, program.RepoRoot(), commit), output))
+		must(t, buildArchive(program.GitArchive(t, program.RepoRoot(), LastRelease), output))
 	})
-	return buildOnce(t, processPath(t, filepath.Join(commit, "weir")), func(output string) { must(t, copyProgram(shared, output)) })
+	return buildOnce(t, processPath(t, filepath.Join(LastRelease, "weir")), func(output string) { must(t, copyProgram(shared, output)) })
 }
 
 // Tool returns the path of a tool that the go.mod of the calling package lists.
