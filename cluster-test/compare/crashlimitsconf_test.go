@@ -68,12 +68,12 @@ func extremeAPICalls() []string {
 		`POST 9/http/upstreams/rolling/servers {"server": "ORIGIN", "route": "api%N", "max_conns": %N, "fail_timeout": "%D", "slow_start": "%D"}`,
 		`PATCH 9/http/upstreams/rolling/servers/0 {"weight": %N, "max_fails": %N}`,
 		`POST 9/http/keyvals/pairs {"api%N": {"value": "a", "expire": %N}}`,
-		`POST weir/1/releases/app {"to": "ring", "steps": [%N], "interval_ms": %N000, "min_requests": %N, "latency_ratio": %N}`,
-		"POST weir/1/releases/app/abort",
-		"GET 9/http/upstreams/ring/servers/%N", "GET 9/slabs", "GET 9/http/caches", "GET weir/1/changes?limit=%N", "POST weir/1/changes/%N/undo",
-		"GET weir/1/servers?offset=%N&limit=%N", "GET weir/1/keyvals/pairs?offset=%N&limit=%N",
-		"GET weir/1/history?range=%D&step=%D", "GET weir/1/history/events?range=%D&limit=%N",
-		"GET weir/1/requests?limit=%N&since=%D&min_ms=%N", "GET weir/1/top?limit=%N", "GET weir/1/health",
+		`POST weir/2/releases {"upstream": "app", "to": "ring", "steps": [%N], "interval_ms": %N000, "min_requests": %N, "latency_ratio": %N}`,
+		"POST weir/2/releases/app/abort",
+		"GET 9/http/upstreams/ring/servers/%N", "GET 9/slabs", "GET 9/http/caches", "GET weir/2/changes?limit=%N", "POST weir/2/changes/%N/undo",
+		"GET weir/2/servers?offset=%N&limit=%N", "GET weir/2/keyvals/pairs?offset=%N&limit=%N",
+		"GET weir/2/history?range=%D&step=%D", "GET weir/2/history/events?range=%D&limit=%N",
+		"GET weir/2/requests?limit=%N&since=%D&min_ms=%N", "GET weir/2/top?limit=%N", "GET weir/2/health",
 	}
 }
 

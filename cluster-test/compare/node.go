@@ -89,7 +89,7 @@ func (p *proxy) control(ctx context.Context, args ...string) ([]byte, error) {
 
 // query decodes the JSON of a command. It ignores the exit code, which also reports warnings.
 func (p *proxy) query(ctx context.Context, into any, args ...string) error {
-	out, err := p.control(ctx, append(args, "--json")...)
+	out, err := p.control(ctx, append(args, "-o", "json")...)
 	if decodeErr := json.Unmarshal(out, into); decodeErr != nil {
 		return errors.Join(err, decodeErr)
 	}
@@ -108,12 +108,12 @@ func (p *proxy) await(ctx context.Context, check func() error) error {
 	})
 }
 
-// listedUpstream is an element of `weir upstream list --json`.
+// listedUpstream is an element of `weir upstream list -o json`.
 type listedUpstream struct {
 	Name    string
 	Servers []struct {
 		Server string
-		Peers  []struct{ Addr string }
+		Peers  []struct{ Address string }
 	}
 }
 
@@ -121,7 +121,7 @@ type listedUpstream struct {
 func (u listedUpstream) hosts() (list []string) {
 	for _, s := range u.Servers {
 		for _, peer := range s.Peers {
-			host, _, _ := strings.Cut(peer.Addr, ":")
+			host, _, _ := strings.Cut(peer.Address, ":")
 			list = append(list, host)
 		}
 	}

@@ -39,7 +39,7 @@ func TestGuideOnThreeNodes(t *testing.T) {
 		for path, want := range map[string]string{
 			"/":                       `data-api="/api/"`,
 			"/dashboard.html?main.js": "from './dashboard.html?",
-			"/api/weir/1/nodes":       c.Nodes[2].Name,
+			"/api/weir/2/nodes":       c.Nodes[2].Name,
 			"/api/9/http/upstreams":   one,
 		} {
 			if got := harness.MustGet(t, at+path); !strings.Contains(got, want) {

@@ -105,7 +105,7 @@ func (n *Node) Fetch(host, path string) (string, error) {
 
 // QueryAPI decodes a response of weir's own API, which the node must serve at /api.
 func (n *Node) QueryAPI(host, path string, into any) error {
-	body, err := n.Fetch(host, "/api/weir/1/"+path)
+	body, err := n.Fetch(host, "/api/weir/2/"+path)
 	if err != nil {
 		return err
 	}

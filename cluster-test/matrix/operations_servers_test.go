@@ -28,7 +28,7 @@ func (c *cluster) backend(port int) string { return fmt.Sprint(c.services.host.i
 // mustCommit runs a command that prepares an operation, and returns the number of its change.
 func (c *cluster) mustCommit(via *node, args ...string) string {
 	var r admin.Result
-	c.must(json.Unmarshal([]byte(c.mustRun(via, append(args, "--json")...)), &r))
+	c.must(json.Unmarshal([]byte(c.mustRun(via, append(args, "-o", "json")...)), &r))
 	return fmt.Sprint(r.Index)
 }
 

@@ -22,7 +22,7 @@ func TestPackagedDashboard(t *testing.T) {
 		t.Fatal("no server listens on 127.0.0.1:8099")
 	}
 	w := harness.StartWeir(t, "upstream app { zone app 64k; server 127.0.0.1:9; } server { listen LISTEN; "+strings.TrimSuffix(server, "}\n"))
-	for path, want := range map[string]string{"/": `data-api="/api"`, "/api/weir/1/servers": "127.0.0.1:9", "/api/weir/1/top": "403"} {
+	for path, want := range map[string]string{"/": `data-api="/api"`, "/api/weir/2/servers": "127.0.0.1:9", "/api/weir/2/top": "403"} {
 		if got := w.Get(path); !strings.Contains(got, want) {
 			t.Errorf("%s: got %.200s, want %s", path, got, want)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
@@ -28,7 +29,7 @@ func decodeAPIResponse(c *nodetest.Cluster, n *nodetest.Node, method, path, body
 // subscribeEvents opens a node's event stream. The returned function waits for the given events, in any order.
 func subscribeEvents(c *nodetest.Cluster, n *nodetest.Node) func(want ...string) {
 	c.T.Helper()
-	response := sendAPIRequest(c, n, "GET", "weir/1/events", "")
+	response := sendAPIRequest(c, n, "GET", "weir/2/events", "")
 	c.T.Cleanup(func() { response.Body.Close() })
 	lines := bufio.NewScanner(response.Body)
 	return func(want ...string) {
@@ -53,29 +54,32 @@ func TestClusterAPI(t *testing.T) {
 		var list []struct {
 			Name, State, Role string
 			Self              bool
-			Version           string
-			Term              uint64
-			ConfigHash        string `json:"configuration"`
+			Info              struct {
+				Version    string
+				Term       uint64
+				ConfigHash string `json:"config_hash"`
+			}
 		}
 		awaitCondition(c, "all nodes report their details", func() bool {
-			decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes", "", &list)
-			return len(list) == 3 && list[0].Version != "" && list[2].Version != "" && list[0].State == "up" && list[2].State == "up" && list[0].Term > 0
+			decodeAPIResponse(c, c.Nodes[1], "GET", "weir/2/nodes?info=true", "", &list)
+			hasDetails := func(i int) bool { return list[i].Info.Version != "" && list[i].Info.Term > 0 && list[i].State == "up" }
+			return len(list) == 3 && hasDetails(0) && hasDetails(2)
 		})
-		if !list[1].Self || list[0].Self || list[0].ConfigHash != list[2].ConfigHash || list[0].ConfigHash == "" {
+		if !list[1].Self || list[0].Self || list[0].Info.ConfigHash != list[2].Info.ConfigHash || list[0].Info.ConfigHash == "" {
 			c.T.Errorf("%+v", list)
 		}
 
 		events := subscribeEvents(c, c.Nodes[1])
-		events(`event: figures`)
+		events(`event: stats`)
 		const addPath = "9/http/upstreams/app/servers/?reason=more+of+them"
 		if status := decodeAPIResponse(c, c.Nodes[0], "POST", addPath, `{"server":"`+two+`"}`, nil); status != 201 {
 			c.T.Fatalf("adding: %d", status)
 		}
-		events(`event: server`, `"server":"`+two+`"`, `event: change`, `"reason":"more of them"`, `event: figures`, `"node":"n1"`, `"node":"n3"`)
+		events(`event: server`, `"server":"`+two+`"`, `event: change`, `"reason":"more of them"`, `event: stats`, `"node":"n1"`, `"node":"n3"`)
 		var changes []servers.ServerChangeRecord
 		for _, n := range c.Nodes {
 			awaitCondition(c, "every node lists the change", func() bool {
-				decodeAPIResponse(c, n, "GET", "weir/1/changes", "", &changes)
+				decodeAPIResponse(c, n, "GET", "weir/2/changes", "", &changes)
 				return len(changes) == 1
 			})
 			change := changes[0]
@@ -92,7 +96,7 @@ func TestClusterAPI(t *testing.T) {
 			}
 		}
 		awaitCondition(c, "each node reports its health view", func() bool {
-			decodeAPIResponse(c, c.Nodes[2], "GET", "weir/1/upstreams?name=app", "", &upstreams)
+			decodeAPIResponse(c, c.Nodes[2], "GET", "weir/2/server-states?upstream=app", "", &upstreams)
 			return len(upstreams[0].Servers[1].Views) == 3
 		})
 		u := upstreams[0]
@@ -101,10 +105,12 @@ func TestClusterAPI(t *testing.T) {
 			c.T.Errorf("%+v", u)
 		}
 
-		var undone servers.ServerChangeRecord
-		path := fmt.Sprintf("weir/1/changes/%d/undo", changes[0].Index)
-		status := decodeAPIResponse(c, c.Nodes[1], "POST", path, "", &undone)
-		if status != 200 || undone.Action != "undo" || undone.After != nil || undone.Server != two {
+		var result admin.Result
+		path := fmt.Sprintf("weir/2/changes/%d/undo", changes[0].Index)
+		status := decodeAPIResponse(c, c.Nodes[1], "POST", path, "", &result)
+		decodeAPIResponse(c, c.Nodes[1], "GET", "weir/2/changes", "", &changes)
+		undone := changes[0]
+		if status != 200 || undone.Index != result.Index || undone.Action != "undo" || undone.After != nil || undone.Server != two {
 			c.T.Errorf("%d: %+v", status, undone)
 		}
 		if status := decodeAPIResponse(c, c.Nodes[2], "POST", path, "", nil); status != 409 {
@@ -112,23 +118,23 @@ func TestClusterAPI(t *testing.T) {
 		}
 
 		var served struct{ Build string }
-		if status := decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes/n3/9/nginx?fields=build", "", &served); status != 200 || served.Build == "" {
+		if status := decodeAPIResponse(c, c.Nodes[1], "GET", "weir/2/nodes/n3/9/nginx?fields=build", "", &served); status != 200 || served.Build == "" {
 			c.T.Errorf("forwarded request: %d, %+v", status, served)
 		}
-		for _, path := range []string{"", "configuration", "keys", "certificates"} {
-			if status := decodeAPIResponse(c, c.Nodes[2], "GET", "weir/1/"+path, "", &[]any{}); status != 200 {
+		for _, path := range []string{"", "config/drift", "key-rings", "certificates"} {
+			if status := decodeAPIResponse(c, c.Nodes[2], "GET", "weir/2/"+path, "", new(any)); status != 200 {
 				c.T.Errorf("%q: %d", path, status)
 			}
 		}
 		for path, want := range map[string]int{"n2/9/http/upstreams/app": 200, "n3/9/nothing": 404, "n4/9/nginx": 404} {
-			if status := decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes/"+path, "", nil); status != want {
+			if status := decodeAPIResponse(c, c.Nodes[1], "GET", "weir/2/nodes/"+path, "", nil); status != want {
 				c.T.Errorf("%s: %d, not %d", path, status, want)
 			}
 		}
 		c.Nodes[0].Stop()
 		events(`event: node`, `"state":"left"`)
 		awaitCondition(c, "the stopped node is reported", func() bool {
-			decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes", "", &list)
+			decodeAPIResponse(c, c.Nodes[1], "GET", "weir/2/nodes?info=true", "", &list)
 			return list[0].State == "left"
 		})
 

@@ -40,7 +40,6 @@ func TestRequestsCanOmitMonitoring(t *testing.T) {
 		const all = "/api/shop /api/weir/2/health /dashboard /private /static /unmatched"
 		expect("weir requests", n.MustRun("requests", "-o", "json"), all)
 		for path, want := range map[string]string{
-			"1/requests?":                         all,
 			"2/requests?":                         all,
 			"2/requests?monitoring=true":          all,
 			"2/requests?monitoring=false":         "/api/shop /private /static /unmatched",

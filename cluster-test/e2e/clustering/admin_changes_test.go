@@ -20,7 +20,7 @@ func TestAdminChangesReachAllNodes(t *testing.T) {
 	vs.RunDuring(c, func() {
 		c.Nodes[0].CLI("upstream", "add", "app", three, "weight=2")
 		c.AwaitBackends("one three two")
-		c.Nodes[1].CLI("upstream", "drain", "app", c.Apps["one"], "--why", "new disk")
+		c.Nodes[1].CLI("upstream", "drain", "app", c.Apps["one"], "--reason", "new disk")
 		c.AwaitBackends("three two")
 		c.Nodes[2].CLI("upstream", "up", "app", c.Apps["one"])
 		c.AwaitBackends("one three two")

@@ -110,7 +110,7 @@ func TestAPIRecordsOnlyVerifiedUsers(t *testing.T) {
 		r := apiRequest(t, "POST", "http://"+w.Addr+"/"+c.location+"/9/http/upstreams/app/servers",
 			fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+i), "Authorization", c.authorization)
 		var changes []servers.ServerChangeRecord
-		if err := json.Unmarshal([]byte(w.Get("/open/weir/1/changes")), &changes); err != nil || r.status != 201 {
+		if err := json.Unmarshal([]byte(w.Get("/open/weir/2/changes")), &changes); err != nil || r.status != 201 {
 			t.Fatalf("%+v: %+v, %v", c, r, err)
 		}
 		if !strings.HasPrefix(changes[0].Actor, "api: "+c.want+"127.") || changes[0].Node != "" {

@@ -101,7 +101,7 @@ func serversURL(n *harness.Node) string {
 func keyvalURL(n *harness.Node) string { return "http://" + n.Addr + "/api/9/http/keyvals/flags" }
 
 func controlRequest(n *harness.Node, method, path, body string, header ...string) apiResponse {
-	return apiRequest(n.Cluster.T, method, "http://control/v1/"+path, body, append(header, "Socket", control.SocketPath(n.Path("data")))...)
+	return apiRequest(n.Cluster.T, method, "http://control/v2/"+path, body, append(header, "Socket", control.SocketPath(n.Path("data")))...)
 }
 
 // TestAPILinearizable checks reads and conditional writes through different nodes of one cluster.

@@ -34,38 +34,44 @@ func TestAPIRequestTraces(t *testing.T) {
 			Server, Error string
 			Status        int
 		}
-		LeftOut []struct{ Server, Reason string } `json:"left_out"`
+		Excluded []struct{ Server, Reason string }
+	}
+	list := func(query string) []traced {
+		var response struct{ Requests []traced }
+		if text := w.Get("/api/weir/2/requests?" + query); json.Unmarshal([]byte(text), &response) != nil {
+			t.Fatalf("requests?%s: got %s", query, text)
+		}
+		return response.Requests
 	}
 	repeated := id("/repeated?a=1")
-	var got traced
-	if err := harness.WaitFor(t.Context(), func() error { // the trace is stored after the response
-		return json.Unmarshal([]byte(w.Get("/api/weir/1/requests/"+repeated)), &got)
-	}); err != nil || got.ID == "" {
-		t.Fatal(err)
-	}
+	w.Await(func() error { // the trace is stored after the response
+		if found := list("id=" + repeated); len(found) != 1 {
+			return fmt.Errorf("got %+v", found)
+		}
+		return nil
+	})
+	got := list("id=" + repeated)[0]
 	if got.ID != repeated || got.URI != "/repeated?a=…" || got.Status != 200 || got.Upstream != "app" ||
 		len(got.Attempts) != 2 || got.Attempts[0].Error != "no connection" || got.Attempts[1].Status != 200 {
 		t.Errorf("%+v", got)
 	}
-	if len(got.LeftOut) != 2 || got.LeftOut[0].Reason != "unavail" || got.LeftOut[1].Reason != "down" {
-		t.Errorf("%+v", got.LeftOut)
+	if len(got.Excluded) != 2 || got.Excluded[0].Reason != "unavail" || got.Excluded[1].Reason != "down" {
+		t.Errorf("%+v", got.Excluded)
 	}
 	fine := id("/fine")
-	if got := w.Get("/api/weir/1/requests/" + fine); got != "404" {
-		t.Errorf("trace of a successful request: got %s, want 404", got)
+	if got := list("id=" + fine); len(got) != 0 {
+		t.Errorf("a successful request has the trace %+v", got)
 	}
 	tracedID := id("/fine?trace=1")
 	failed := id("/bad")
 	id("/bad")
-	if err := harness.WaitFor(t.Context(), func() error {
-		var list []traced
-		err := json.Unmarshal([]byte(w.Get("/api/weir/1/requests")), &list)
-		has := func(id string) bool { return slices.ContainsFunc(list, func(o traced) bool { return o.ID == id }) }
-		if err == nil && (len(list) != 3 || !has(tracedID) || !has(failed) || has(repeated)) {
-			err = fmt.Errorf("%+v", list)
+	w.Await(func() error {
+		all := list("kind=failed")
+		all = append(all, list("kind=configured")...)
+		has := func(id string) bool { return slices.ContainsFunc(all, func(o traced) bool { return o.ID == id }) }
+		if len(all) != 3 || !has(tracedID) || !has(failed) || has(repeated) {
+			return fmt.Errorf("%+v", all)
 		}
-		return err
-	}); err != nil {
-		t.Error(err)
-	}
+		return nil
+	})
 }

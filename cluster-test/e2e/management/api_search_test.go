@@ -20,7 +20,7 @@ type serverList struct {
 	}
 	Matched int
 	Servers []struct {
-		ID       uint64
+		PlusID   uint64 `json:"plus_id"`
 		Server   string
 		Counters []struct{ Requests, Errors, Active int }
 	}
@@ -28,7 +28,7 @@ type serverList struct {
 
 func listServers(w *harness.Weir, query string) (list serverList) {
 	w.T.Helper()
-	if text := w.Get("/api/weir/1/servers?" + query); json.Unmarshal([]byte(text), &list) != nil {
+	if text := w.Get("/api/weir/2/servers?" + query); json.Unmarshal([]byte(text), &list) != nil {
 		w.T.Fatalf("servers?%s: got %s", query, text)
 	}
 	return list
@@ -49,9 +49,9 @@ func TestAPIServerSearch(t *testing.T) {
 		"search=down":                  "1: 3",
 		"search=.1:2":                  "1: 2",
 		"protocol=http&upstream=other": "1: 4",
-		"id=1":                         "0:",
+		"plus_id=1":                    "0:",
 		"upstream=App&search=4":        "0:",
-		fmt.Sprint("id=", listServers(w, "upstream=other").Servers[0].ID): "1: 4",
+		fmt.Sprint("plus_id=", listServers(w, "upstream=other").Servers[0].PlusID): "1: 4",
 	} {
 		list := listServers(w, query)
 		got := fmt.Sprint(list.Matched, ":")
@@ -66,7 +66,7 @@ func TestAPIServerSearch(t *testing.T) {
 		t.Errorf("got upstreams %s, want %s", got, want)
 	}
 	for _, query := range []string{"limit=201", "limit=x", "offset=-1"} {
-		if got := w.Get("/api/weir/1/servers?" + query); got != "400" {
+		if got := w.Get("/api/weir/2/servers?" + query); got != "400" {
 			t.Errorf("servers?%s: got %s, want 400", query, got)
 		}
 	}
@@ -104,12 +104,12 @@ func TestAPIKeyvalSearch(t *testing.T) {
 	}
 	resp.Body.Close()
 	for path, want := range map[string]string{
-		"/public/weir/1/keyvals": `[{"name":"flags","protocol":"http","type":"string","shared":false,` +
+		"/public/weir/2/keyvals": `[{"name":"flags","protocol":"http","type":"string","shared":false,` +
 			`"timeout_ms":0,"entries":3,"used":394,"size":32768}]`,
-		"/public/weir/1/keyvals/flags":                 "403",
-		"/api/weir/1/keyvals/none":                     "404",
-		"/api/weir/1/keyvals/flags?search=A":           `{"matched":1,"entries":[{"key":"a","value":"off"}]}`,
-		"/api/weir/1/keyvals/flags?search=on&offset=1": `{"matched":2,"entries":[{"key":"c","value":"on"}]}`,
+		"/public/weir/2/keyvals/flags":                 "403",
+		"/api/weir/2/keyvals/none":                     "404",
+		"/api/weir/2/keyvals/flags?search=A":           `{"matched":1,"entries":[{"key":"a","value":"off"}]}`,
+		"/api/weir/2/keyvals/flags?search=on&offset=1": `{"matched":2,"entries":[{"key":"c","value":"on"}]}`,
 	} {
 		if got := w.Get(path); got != want {
 			t.Errorf("%s: got %s, want %s", path, got, want)

@@ -293,7 +293,6 @@ func TestMetrics(t *testing.T) {
 		`weir_upstream_server_state{server="127.0.0.1:9",state="up",upstream="app"} 1`,
 		`weir_limit_outcomes_total{outcome="passed",zone="often"} 1`,
 		`weir_upstream_server_response_seconds_count{server="127.0.0.1:9",upstream="app"} 0`,
-		`weir_requests_in_work 1`,
 		`weir_requests_in_flight 1`,
 	} {
 		if !strings.Contains(text, want+"\n") {

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// TestWriteOnAllowsOnlyChangesOfOperator sends every route of versions 1 and 2, and pins those that write=on adds to a location.
+// TestWriteOnAllowsOnlyChangesOfOperator sends every route of weir's API, and pins those that write=on adds to a location.
 func TestWriteOnAllowsOnlyChangesOfOperator(t *testing.T) {
 	t.Parallel()
 	w := harness.StartWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; } keyval_zone zone=flags:32k;
@@ -36,9 +36,6 @@ func TestWriteOnAllowsOnlyChangesOfOperator(t *testing.T) {
 	want := []string{
 		"DELETE /weir/2/upstreams/{upstream}/servers/{server}",
 		"PATCH /weir/2/upstreams/{upstream}/servers/{server}",
-		"POST /weir/1/changes/{index}/undo",
-		"POST /weir/1/releases/{upstream}",
-		"POST /weir/1/releases/{upstream}/{action}",
 		"POST /weir/2/changes/{index}/undo",
 		"POST /weir/2/releases",
 		"POST /weir/2/releases/{upstream}/{action}",

@@ -71,7 +71,7 @@ func TestAuditLogSurvivesFailures(t *testing.T) {
 	for _, n := range []*harness.Node{one, two} {
 		n.CLI("upstream", "drain", "app", "127.0.0.1:8080", "--request", strings.Repeat("a", 32), "--reason", "retried")
 	}
-	for _, path := range []string{"/api/9/http/keyvals/flags", "/read-only/9/http/keyvals/flags", "/read-only/weir/1/config/rollback"} {
+	for _, path := range []string{"/api/9/http/keyvals/flags", "/read-only/9/http/keyvals/flags", "/read-only/weir/2/config/rollback"} {
 		response, err := http.Post("http://"+two.Addr+path, "application/json", strings.NewReader(`{"beta":"VALUE"}`))
 		if err != nil {
 			t.Fatal(err)

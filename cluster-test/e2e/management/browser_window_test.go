@@ -24,12 +24,6 @@ type window struct {
 // openWindow opens a page in a window of the given size.
 type openWindow func(url string, width, height int64) window
 
-// recordVersion1Requests collects the page's requests to version 1 of weir's API. It needs an observer, because the
-// browser's own list of requests is limited.
-const recordVersion1Requests = `window.version1Requests = [];
-	new PerformanceObserver((list) => version1Requests.push(...list.getEntries().map((e) => e.name).filter((url) => url.includes('/weir/1'))))
-		.observe({ type: 'resource', buffered: true });`
-
 // openBrowser runs headless Chromium until the test ends.
 func openBrowser(t *testing.T) openWindow {
 	t.Helper()
@@ -58,9 +52,7 @@ func openBrowser(t *testing.T) openWindow {
 		if err := chromedp.Do(tab, chromedp.EmulateViewport(width, height), chromedp.Navigate(url)); err != nil {
 			t.Fatal(err)
 		}
-		w := window{t: t, ctx: tab, width: width}
-		w.eval(recordVersion1Requests)
-		return w
+		return window{t: t, ctx: tab, width: width}
 	}
 }
 
@@ -129,14 +121,13 @@ func (w window) awaitTexts(selector, want string) {
 }
 
 // checkPage waits until the page has loaded its data, fits the window and shows no invalid value or injected element.
-// The page must not have used version 1 of weir's API. If WEIR_SCREENSHOTS names a directory, it saves a screenshot there.
+// If WEIR_SCREENSHOTS names a directory, it saves a screenshot there.
 func (w window) checkPage(name string) {
 	w.t.Helper()
 	w.awaitTrue("!/Loading|NaN|Infinity|undefined|null|\\[object|could not be loaded/.test(document.body.innerText)")
 	w.awaitTrue("[document.documentElement, ...document.querySelectorAll('.scroll')].every((e) => e.scrollWidth <= e.clientWidth)")
 	w.awaitTrue("!document.querySelector('blink, path[d*=NaN]')")
 	w.awaitTrue("[...document.querySelectorAll('th')].every((e) => e.textContent === '' || e.querySelector('button'))") // every column sorts
-	w.eval("if (version1Requests.length > 0) throw new Error('the page requested ' + version1Requests[0]);")
 	w.saveScreenshot(name, chromedp.FullScreenshot(100))
 }
 

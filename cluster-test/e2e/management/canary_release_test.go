@@ -75,7 +75,7 @@ func sendFromManyClients(t *testing.T, addrs ...string) (stop func()) {
 
 func postRelease(w *harness.Weir, path, body string) string {
 	w.T.Helper()
-	resp, err := w.HTTP.Post("http://"+w.Addr+"/api/weir/1/releases/"+path, "application/json", strings.NewReader(body))
+	resp, err := w.HTTP.Post("http://"+w.Addr+"/api/weir/2/releases"+path, "application/json", strings.NewReader(body))
 	if err != nil {
 		w.T.Fatal(err)
 	}
@@ -95,34 +95,44 @@ func TestReleaseAPI(t *testing.T) {
 	w := harness.StartWeir(t, releaseGuideConf(t, new(atomic.Int64))+`upstream empty { zone empty 64k; } upstream off { server 127.0.0.1:9 down; }
 		upstream blue { zone blue 64k; server 127.0.0.1:9 route=a; sticky route $arg_r; } upstream green { server 127.0.0.1:10 route=a; sticky route $arg_r; }`)
 	for _, c := range [][4]string{ // path, body, response, and who serves afterwards
-		{"app", `{"to":"nosuch"}`, `404 upstream "nosuch" not found`, "old"},
-		{"nosuch", `{"to":"app"}`, `404 upstream "nosuch" not found`, "old"},
-		{"app", `{"to":"empty"}`, `409 cannot shift traffic from upstream "app" to canary upstream "empty": upstream "empty" has no servers`, "old"},
-		{"app", `{"to":"off"}`, `409 cannot shift traffic from upstream "app" to canary upstream "off": no server of upstream "off" is up`, "old"},
+		{"", `{"upstream":"app","to":"nosuch"}`, `404 upstream "nosuch" not found`, "old"},
+		{"", `{"upstream":"nosuch","to":"app"}`, `404 upstream "nosuch" not found`, "old"},
 		{
-			"blue",
-			`{"to":"green"}`,
+			"",
+			`{"upstream":"app","to":"empty"}`,
+			`409 cannot shift traffic from upstream "app" to canary upstream "empty": upstream "empty" has no servers`,
+			"old",
+		},
+		{
+			"",
+			`{"upstream":"app","to":"off"}`,
+			`409 cannot shift traffic from upstream "app" to canary upstream "off": no server of upstream "off" is up`,
+			"old",
+		},
+		{
+			"",
+			`{"upstream":"blue","to":"green"}`,
 			`409 cannot shift traffic from upstream "blue" to canary upstream "green": upstreams "blue" and "green" both have a server with route=a`,
 			"old",
 		},
-		{"off", `{"to":"app"}`, `400 upstream "off" has no "zone" directive`, "old"},
-		{"app", `{"to":"app"}`, `400 cannot release upstream "app" to itself`, "old"},
-		{"app", `{}`, `400 a release needs the names of two upstreams`, "old"},
-		{"app", `{"to":"app_v2","steps":[50,5]}`, `400 invalid steps [50 5]`, "old"},
-		{"app", `{"to":"app_v2","steps":[101]}`, `400 invalid steps`, "old"},
-		{"app", `{"to":"app_v2","steps":[]}`, `400 a release needs 1 to 20 steps`, "old"},
-		{"app", `{"to":"app_v2","interval_ms":-1}`, `400 the interval between release steps must be`, "old"},
-		{"app", `{"to":"app_v2","latency_ratio":0.5}`, `400 the latency ratio must be`, "old"},
-		{"app", `{"to":"app_v2","step":1}`, `400 invalid release: json: unknown field "step"`, "old"},
-		{"app", `{"to":`, `415 json error`, "old"},
-		{"app/abort", ``, `404 upstream "app" has no canary release`, "old"},
-		{"app", "\ufeff{\"to\":\"app_v2\",\r\n\"steps\":[100]}", `200 running`, "new"},
-		{"app", `{"to":"app_v2"}`, `409 the release of app to app_v2 is still running`, "new"},
-		{"app/cancel", ``, `404 path not found`, "new"},
-		{"app/pause", ``, `200 paused`, "new"},
-		{"app/promote", ``, `200 promoted`, "new"},
-		{"app/pause", ``, `409 cannot pause the release of app to app_v2: it was promoted at 100% by api: `, "new"},
-		{"app/abort?reason=slow", ``, `200 aborted`, "old"},
+		{"", `{"upstream":"off","to":"app"}`, `400 upstream "off" has no "zone" directive`, "old"},
+		{"", `{"upstream":"app","to":"app"}`, `400 cannot release upstream "app" to itself`, "old"},
+		{"", `{"upstream":"app"}`, `400 a release needs the names of two upstreams`, "old"},
+		{"", `{"upstream":"app","to":"app_v2","steps":[50,5]}`, `400 invalid steps [50 5]`, "old"},
+		{"", `{"upstream":"app","to":"app_v2","steps":[101]}`, `400 invalid steps`, "old"},
+		{"", `{"upstream":"app","to":"app_v2","steps":[]}`, `400 a release needs 1 to 20 steps`, "old"},
+		{"", `{"upstream":"app","to":"app_v2","interval_ms":-1}`, `400 the interval between release steps must be`, "old"},
+		{"", `{"upstream":"app","to":"app_v2","latency_ratio":0.5}`, `400 the latency ratio must be`, "old"},
+		{"", `{"upstream":"app","to":"app_v2","step":1}`, `400 invalid JSON in request body: json: unknown field "step"`, "old"},
+		{"", `{"upstream":"app","to":`, `400 invalid JSON in request body`, "old"},
+		{"/app/abort", ``, `404 upstream "app" has no canary release`, "old"},
+		{"", "\ufeff{\"upstream\":\"app\",\"to\":\"app_v2\",\r\n\"steps\":[100]}", `200 running`, "new"},
+		{"", `{"upstream":"app","to":"app_v2"}`, `409 the release of app to app_v2 is still running`, "new"},
+		{"/app/cancel", ``, `400 unknown action "cancel"`, "new"},
+		{"/app/pause", ``, `200 paused`, "new"},
+		{"/app/promote", ``, `200 promoted`, "new"},
+		{"/app/pause", ``, `409 cannot pause the release of app to app_v2: it was promoted at 100% by api: `, "new"},
+		{"/app/abort?reason=slow", ``, `200 aborted`, "old"},
 	} {
 		if got := postRelease(w, c[0], c[1]); !strings.HasPrefix(got, c[2]) {
 			t.Errorf("POST %s %s: got %q, want %q", c[0], c[1], got, c[2])
@@ -131,7 +141,7 @@ func TestReleaseAPI(t *testing.T) {
 			t.Errorf("after POST %s %s: %s responded, want %s", c[0], c[1], got, c[3])
 		}
 	}
-	if got := w.Get("/api/weir/1/history/events?kind=release"); !regexp.MustCompile(`aborted at 100% by api: [\d.:]+: slow`).MatchString(got) {
+	if got := w.Get("/api/weir/2/history/events?kind=release"); !regexp.MustCompile(`aborted at 100% by api: [\d.:]+: slow`).MatchString(got) {
 		t.Errorf("events: %s", got)
 	}
 
@@ -139,7 +149,7 @@ func TestReleaseAPI(t *testing.T) {
 	var accepted atomic.Int64
 	for range 8 {
 		starts.Go(func() {
-			if postRelease(w, "app", `{"to":"app_v2"}`) == "200 running" {
+			if postRelease(w, "", `{"upstream":"app","to":"app_v2"}`) == "200 running" {
 				accepted.Add(1)
 			}
 		})

@@ -124,7 +124,7 @@ func TestAddedCertificateOnOneNode(t *testing.T) {
 	want("cert list", "pending", "two.test", "unused")
 	want("cert add shop "+one.chainFile+" "+one.keyFile, "added certificate shop")
 	served(one)
-	want("cert list --json", `"file": "managed:shop"`, `"source": "added"`, `"issuer": "one.test"`)
+	want("cert list -o json", `"file": "managed:shop"`, `"source": "added"`, `"issuer": "one.test"`)
 	want("cert renew one.test", "not from an ACME CA", "weir cert add shop")
 	want("cert renew unknown.test", `no ACME certificate has the ID or name "unknown.test"`)
 	want("cert remove shop", "is in use")
@@ -225,7 +225,7 @@ func TestClusterCertificates(t *testing.T) {
 	awaitServed(one)
 	c.AwaitProblems(func() {})
 	awaitPage(n1, "/metrics", `weir_tls_certificate_pending{file="managed:shop",name="one.test"} 0`, `issuer="one.test",name="one.test",source="added"} 1`)
-	awaitPage(n1, "/api/weir/1/certificates", `"node":"n3","names":["one.test"]`, `"file":"managed:shop","source":"added"`)
+	awaitPage(n1, "/api/weir/2/certificates", `"node":"n3","file":"managed:shop","names":["one.test"]`, `"source":"added"`)
 
 	n4 := c.NewNode(4)
 	c.Nodes = append(c.Nodes, n4)
@@ -282,7 +282,7 @@ func TestDashboardCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]int{"auto.test": http.StatusOK, "file.test": http.StatusBadRequest, "unknown.test": http.StatusNotFound} {
-		r, err := http.Post("http://"+n.Addr+"/api/weir/1/certificates/"+name+"/renew", "application/json", nil)
+		r, err := http.Post("http://"+n.Addr+"/api/weir/2/certificates/"+name+"/renew", "application/json", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

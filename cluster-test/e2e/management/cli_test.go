@@ -116,14 +116,14 @@ func TestCLIChangesApplyAndPersist(t *testing.T) {
 		}
 	}
 	step("one two", "upstream", "add", "app", two, "weight=2", "max_conns=50")
-	step("two", "upstream", "drain", "app", one, "--why", "new disk")
-	step("502 Bad Gateway", "upstream", "set", "app", two, "down", "--json")
+	step("two", "upstream", "drain", "app", one, "--reason", "new disk")
+	step("502 Bad Gateway", "upstream", "set", "app", two, "down", "-o", "json")
 	step("two", "upstream", "up", "app", two)
 	out := o.mustRun("upstream", "list", "app")
 	if !strings.Contains(out, "drain by ") || !strings.Contains(out, ": new disk") || !strings.Contains(out, "weight=2 max_conns=50 down") {
 		t.Errorf("the list:\n%s", out)
 	}
-	step("one two", "upstream", "up", "app", one, "--why", "the disk is in")
+	step("one two", "upstream", "up", "app", one, "--reason", "the disk is in")
 	number, _, _ := strings.Cut(strings.Split(o.mustRun("upstream", "history", "app"), "\n")[1], " ")
 	step("two", "upstream", "undo", number)
 	o.Stop(syscall.SIGTERM, harness.Timeout)
@@ -136,7 +136,7 @@ func TestCLIChangesApplyAndPersist(t *testing.T) {
 	}
 	o.start()
 	step("two", "upstream", "list")
-	step("one two", "upstream", "set", "app", one, "order=none")
+	step("one two", "upstream", "set", "app", one, "admin_state=none")
 	step("one", "upstream", "remove", "app", two)
 	if out, err := o.run("upstream", "add", "nothing", two); err == nil || !strings.Contains(out, `"nothing"`) {
 		t.Errorf("an unknown upstream: %v", err)

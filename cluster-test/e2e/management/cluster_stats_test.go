@@ -60,7 +60,7 @@ func getComplete(n *harness.Node, path string) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(body), resp.Header.Get("Weir-Missing-Nodes") == "" && !bytes.Contains(body, []byte(`"reason":"unreachable"`))
+		return string(body), !bytes.Contains(body, []byte(`"reason":"unreachable"`))
 	})
 }
 
@@ -103,41 +103,40 @@ func TestClusterStats(t *testing.T) {
 	}
 	c.Await("the counts of both nodes", func() error {
 		var r monitor.RouteStatsList
-		err := json.Unmarshal([]byte(get("/api/weir/1/routes?kind=upstream")), &r)
+		err := json.Unmarshal([]byte(get("/api/weir/2/routes?kind=upstream")), &r)
 		got := ""
 		for _, u := range r.Routes {
 			got += fmt.Sprintln(u.Name, u.Requests, u.Errors, u.FailedAttempts, u.Latency.P50 > 0)
 		}
-		if want := "dead 4 4 4 true\nretried 2 0 2 true\n"; err != nil || got != want || strings.Count(get("/api/weir/1/requests"), `"node"`) != 6 {
+		if want := "dead 4 4 4 true\nretried 2 0 2 true\n"; err != nil || got != want || strings.Count(get("/api/weir/2/requests"), `"node"`) != 6 {
 			return fmt.Errorf("got %q, %v, want %q and 6 traces", got, err, want)
 		}
 		return nil
 	})
+	const noRequests = `"requests":[]`
 	for path, want := range map[string][]string{
 		"/api/9/http/server_zones":                   {"{}"},
-		"/api/weir/1/here/figures":                   {`"5xx":2},"upstreams"`},
-		"/api/weir/1/routes?kind=x":                  {"BadParameter"},
-		"/api/weir/1/routes?node=x":                  {"NodeNotFound"},
-		"/api/weir/1/routes?node=" + two.Name:        {`"nodes":["` + two.Name + `"]`, `"location":"/dead","requests":2,`},
-		"/api/weir/1/routes?kind=location":           {`"upstreams":["dead"]`, "!/idle"},
-		"/api/weir/1/routes?kind=location&idle=true": {`"location":"/idle","requests":0,`, `"upstreams":["dead","retried"]`, "!/metrics"},
-		"/api/weir/1/history?step=10s&range=1m":      {`"step_ms":10000,`},
-		"/api/weir/1/history?step=0":                 {"BadParameter"},
-		"/details/weir/1/access":                     {`{"write":false,"details":true}`},
-		"/api/weir/1/top":                            {"DetailsDisabled"},
-		"/api/weir/1/requests":                       {`"location":"/dead"`, "!private", "!203.0.113.7"},
-		"/api/weir/1/here/requests":                  {`"location":"/dead"`, "!private", "!203.0.113.7"},
-		"/api/weir/1/requests?search=private":        {"[]", "!status"},
-		"/api/weir/1/requests?client=203.0.113.7":    {"DetailsDisabled"},
-		"/details/weir/1/top?limit=1": {`"clients_by_errors":[{"client":"203.0.113.7","requests":6,"errors":4}]`,
+		"/api/weir/2/routes?kind=x":                  {"BadParameter"},
+		"/api/weir/2/routes?node=x":                  {"NodeNotFound"},
+		"/api/weir/2/routes?node=" + two.Name:        {`"nodes":["` + two.Name + `"]`, `"location":"/dead","requests":2,`},
+		"/api/weir/2/routes?kind=location":           {`"upstreams":["dead"]`, "!/idle"},
+		"/api/weir/2/routes?kind=location&idle=true": {`"location":"/idle","requests":0,`, `"upstreams":["dead","retried"]`, "!/metrics"},
+		"/api/weir/2/history?step=10s&range=1m":      {`"step_ms":10000,`},
+		"/api/weir/2/history?step=0":                 {"BadParameter"},
+		"/details/weir/2/access":                     {`{"write":false,"details":true}`},
+		"/api/weir/2/top":                            {"DetailsDisabled"},
+		"/api/weir/2/requests":                       {`"location":"/dead"`, "!private", "!203.0.113.7"},
+		"/api/weir/2/requests?search=private":        {noRequests},
+		"/api/weir/2/requests?client=203.0.113.7":    {"DetailsDisabled"},
+		"/details/weir/2/top?limit=1": {`"clients_by_errors":[{"client":"203.0.113.7","requests":6,"errors":4}]`,
 			"/dead/private", "!secret"},
-		"/details/weir/1/requests?client=203.0.113.0/24":       {"/dead/private?token=…", "!secret", one.Name, two.Name},
-		"/details/weir/1/requests?client=203.0.114.0/24":       {"!status"},
-		"/details/weir/1/requests?status=5xx&node=" + two.Name: {`"status":502`, "!/retry", `!"node":"` + one.Name},
-		"/details/weir/1/requests?upstream=retried":            {"/retry", "!/dead"},
-		"/details/weir/1/requests?min_ms=3600000":              {"!status"},
-		"/details/weir/1/requests?since=1ns":                   {"!status"},
-		"/details/weir/1/requests?status=5x":                   {"BadParameter"},
+		"/details/weir/2/requests?client=203.0.113.0/24":       {"/dead/private?token=…", "!secret", one.Name, two.Name},
+		"/details/weir/2/requests?client=203.0.114.0/24":       {noRequests},
+		"/details/weir/2/requests?status=5xx&node=" + two.Name: {`"status":502`, "!/retry", `!"node":"` + one.Name},
+		"/details/weir/2/requests?upstream=retried":            {"/retry", "!/dead"},
+		"/details/weir/2/requests?min_ms=3600000":              {noRequests},
+		"/details/weir/2/requests?since=1ns":                   {noRequests},
+		"/details/weir/2/requests?status=5x":                   {"BadParameter"},
 		"/metrics": {
 			`weir_upstream_requests_total{class="5xx",upstream="dead"} 2`, `weir_upstream_requests_total{class="5xx",upstream="retried"} 0`,
 			`weir_upstream_failed_attempts_total{upstream="retried"} 1`, `weir_upstream_latency_seconds_bucket{upstream="dead",le="0.00025"}`,
@@ -160,7 +159,7 @@ func TestClusterStats(t *testing.T) {
 
 	two.Kill()
 	checkContains(t, "weir requests", one.CLI("requests"), two.Name+" not included (unreachable)", "/dead")
-	checkContains(t, "routes", get("/api/weir/1/routes"), `"missing":[{"node":"`+two.Name+`","reason":"unreachable"}]`)
+	checkContains(t, "routes", get("/api/weir/2/routes"), `"missing":[{"node":"`+two.Name+`","reason":"unreachable"}]`)
 }
 
 // TestStatsInMixedCluster checks that a node of either version shows the counters, requests, servers and certificates of both.
@@ -214,7 +213,7 @@ func awaitStatsEvents(n *harness.Node, want ...string) {
 		if !lines.Scan() {
 			t.Fatalf("the statistics of %s lack one of %q: %v", n.Name, want, lines.Err())
 		}
-		if lines.Text() == "event: stats" && lines.Scan() {
+		if strings.Contains(lines.Text(), `"connections":`) { // the data of a stats event
 			stats += lines.Text()
 		}
 	}

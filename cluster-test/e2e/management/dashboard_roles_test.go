@@ -86,7 +86,6 @@ func checkTokenDashboard(w window, n *harness.Node) {
 	w.checkPage("sign-in")
 	signIn(n.CreateToken("release", "admin"))
 	w.awaitText("#account", "release")
-	w.eval(recordVersion1Requests) // signing in has loaded the page again
 	w.follow("Configuration", "Version 1")
 	w.awaitText(".diff", "access_log off")
 	w.follow("Audit")

@@ -41,12 +41,9 @@ func TestEffectiveDiffWithTheRunningVersion(t *testing.T) {
 		Rollout       struct{ ID string }
 		EffectiveDiff struct{ Groups []any } `json:"effective_diff"`
 	}
-	for format, wantGroups := range map[string]int{"--json": 0, "-ojson": 1} {
-		result.EffectiveDiff.Groups = nil
-		out := c.expect(n, 0, "", "apply", site, "--dry-run", format)
-		if err := json.Unmarshal([]byte(out), &result); err != nil || result.Rollout.ID == "" || len(result.EffectiveDiff.Groups) != wantGroups {
-			t.Errorf("%v:\n%s", err, out)
-		}
+	dryRun := c.expect(n, 0, "", "apply", site, "--dry-run", "-o", "json")
+	if err := json.Unmarshal([]byte(dryRun), &result); err != nil || result.Rollout.ID == "" || len(result.EffectiveDiff.Groups) != 1 {
+		t.Errorf("%v:\n%s", err, dryRun)
 	}
 	apply := exec.CommandContext(t.Context(), c.Binary, "config", "apply", site, "--now", "-p", n.Path(""), "-c", "weir.conf")
 	var stderr strings.Builder

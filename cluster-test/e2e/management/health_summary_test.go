@@ -37,19 +37,19 @@ func TestStatusReportsClientErrors(t *testing.T) {
 	_, _ = n.Fetch("shop", "/")
 	c.Await("the same problem in the CLI, the API and the metrics", func() error {
 		text, code := n.Status()
-		asJSON, _ := n.Status("--json")
-		api, apiErr := n.Fetch("admin", "/api/weir/1/health")
+		asJSON, _ := n.Status("-o", "json")
+		api, apiErr := n.Fetch("admin", "/api/weir/2/health")
 		metrics, metricsErr := n.Fetch("admin", "/metrics")
 		return errors.Join(apiErr, metricsErr,
 			harness.ContainsAll(fmt.Sprint(text, "exit ", code),
 				"requests fail with 5xx: 1 of the last 1 requests failed, most in location /", `"weir requests"`, "no server is reachable", "exit 6"),
-			harness.ContainsAll(asJSON, `"well": false`, `"troubles"`, `"of": "traffic"`, `"since"`, `"action"`),
-			harness.ContainsAll(api, `"well":false,"severity":"critical"`), harness.ContainsAll(metrics, `weir_health_problems{severity="critical"} 2`))
+			harness.ContainsAll(asJSON, `"healthy": false`, `"problems"`, `"component": "traffic"`, `"since"`, `"action"`),
+			harness.ContainsAll(api, `"healthy":false,"severity":"critical"`), harness.ContainsAll(metrics, `weir_health_problems{severity="critical"} 2`))
 	})
 	for _, query := range []string{
 		"history?range=25h", "history?range=x", "history?kind=x", "history?by=x", "history/events?limit=0", "history/events?kind=x",
 	} {
-		if body, err := n.Fetch("admin", "/api/weir/1/"+query); !strings.Contains(body, "BadParameter") {
+		if body, err := n.Fetch("admin", "/api/weir/2/"+query); !strings.Contains(body, "BadParameter") {
 			t.Errorf("%s: got %s, %v; want BadParameter", query, body, err)
 		}
 	}
@@ -105,10 +105,10 @@ func TestSummaryCoversOtherNodes(t *testing.T) {
 	broken.Store(false)
 	c.AwaitProblems(func() { _, _ = three.Fetch("shop", "/") })
 
-	one.CLI("upstream", "drain", "app", strings.Fields(servers)[1], "--why", "new disk")
+	one.CLI("upstream", "drain", "app", strings.Fields(servers)[1], "--reason", "new disk")
 	c.Await("a notice for the drained server", func() error {
-		text, code := three.Status("--json")
-		return harness.ContainsAll(fmt.Sprint(text, "exit ", code), `"well": true`, `"kind": "override"`, "new disk", "exit 0")
+		text, code := three.Status("-o", "json")
+		return harness.ContainsAll(fmt.Sprint(text, "exit ", code), `"healthy": true`, `"kind": "override"`, "new disk", "exit 0")
 	})
 
 	three.CLI("node", "drain")
@@ -151,7 +151,7 @@ func TestHistorySurvivesReloadAndUpgrade(t *testing.T) {
 	n := s.Nodes[0]
 	requests := uint64(0)
 	s.Await("the first event of the monitor", func() error {
-		body, err := n.Fetch("", "/api/weir/1/history/events")
+		body, err := n.Fetch("", "/api/weir/2/history/events")
 		return errors.Join(err, harness.ContainsAll(body, "node n1 is the leader"))
 	})
 	n.CLI("upstream", "add", "edited", "127.0.0.1:2")
@@ -169,13 +169,13 @@ func TestHistorySurvivesReloadAndUpgrade(t *testing.T) {
 			err := n.QueryAPI("", "history?kind=location&location=/cookie&columns=errors&range="+length, &got)
 			if err != nil || len(got.Series) != 1 || got.Series[0].Total.Requests != requests ||
 				len(got.Series[0].Errors) != got.Points || got.Series[0].Sent != nil {
-				counted, _ := n.Fetch("", "/api/weir/1/routes?kind=location")
+				counted, _ := n.Fetch("", "/api/weir/2/routes?kind=location")
 				return errors.Join(err, fmt.Errorf("want %d requests; the counters are %s; got %+v", requests, counted, got))
 			}
 			return nil
 		})
 	}
-	body, err := n.Fetch("", "/api/weir/1/history/events")
+	body, err := n.Fetch("", "/api/weir/2/history/events")
 	for text, want := range map[string]int{
 		"started version": 1, "configuration reload": 1, "upgraded to version": 2, "node n1 is the leader": 1,
 		"edited: add 127.0.0.1:2": 1, "keyval zone local: entry added": 1, `"key":"` + key: 0, // keys need details=on

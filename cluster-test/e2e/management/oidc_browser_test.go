@@ -182,7 +182,6 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 	w := open(s.url("/start?a=1"), 1440, 900)
 	w.click("a", "[ Cancel ]")
 	w.awaitText("body", "access_denied")
-	w.eval(recordVersion1Requests)
 	w.checkPage("login-failed")
 	w.click("a", "Try again")
 	logInAtNodeProvider(w)
@@ -208,7 +207,6 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 	w.navigate(issuer + "/session/end") // only the back channel tells weir
 	w.click("button", "Yes, sign me out")
 	dashboard.awaitText("h2", "Your session has ended")
-	dashboard.eval(recordVersion1Requests)
 	dashboard.checkPage("oidc-ended")
 	if text := output(); !strings.Contains(text, "granted refresh_token") || strings.Contains(text, "logout failed") || strings.Contains(text, "already used") {
 		t.Errorf("the provider's output:\n%s", text)

@@ -82,7 +82,7 @@ func TestOutlierEjection(t *testing.T) {
 	expectOutput(leader, "app: "+outlier+" is ejected: "+reason, "status")
 	expectOutput(leader, "ejected .*"+reason, "upstream", "list")
 	expectOutput(leader, outlier+".* ejected: "+reason, "explain", "http://"+leader.Addr)
-	for path, want := range map[string]string{"weir/1/history/events?kind=server": "is ejected: error rate", "9/http/upstreams/app": `"state":"unhealthy"`} {
+	for path, want := range map[string]string{"weir/2/history/events?kind=server": "is ejected: error rate", "9/http/upstreams/app": `"state":"unhealthy"`} {
 		c.Await(want+" in "+path, func() error {
 			if got := harness.MustGet(t, "http://"+leader.Addr+"/api/"+path); !strings.Contains(got, want) {
 				return errors.New(got)
@@ -143,7 +143,7 @@ func TestRetryBudgetInHealthSummary(t *testing.T) {
 	for _, path := range []string{"health", "history/events"} {
 		w.Await(func() error {
 			w.Get("/")
-			if got := w.Get("/api/weir/1/" + path); !strings.Contains(got, "app: retry budget exhausted") || !strings.Contains(got, "denied, for") {
+			if got := w.Get("/api/weir/2/" + path); !strings.Contains(got, "app: retry budget exhausted") || !strings.Contains(got, "denied, for") {
 				return errors.New(got)
 			}
 			return nil

@@ -101,7 +101,7 @@ func (c *percentileCluster) awaitStats() {
 			var history monitor.TimeSeries
 			var releases []release.Status
 			for path, into := range map[string]any{"routes?kind=total": &routes, "history": &history, "releases": &releases} {
-				if err := json.Unmarshal([]byte(getComplete(n, "/api/weir/1/"+path)), into); err != nil {
+				if err := json.Unmarshal([]byte(getComplete(n, "/api/weir/2/"+path)), into); err != nil {
 					return err
 				}
 			}

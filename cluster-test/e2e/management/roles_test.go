@@ -105,31 +105,18 @@ func (u apiUser) expect(line, want string) {
 	}
 }
 
-// routeRoles returns every route of the three APIs as "METHOD PATH", with the role that it needs. docs/reference/api.md pins
-// those of version 2.
+// routeRoles returns every route of both APIs as "METHOD PATH", with the role that it needs. docs/reference/api.md pins those of
+// weir's own.
 func routeRoles(viewer apiUser) map[string]admin.Role {
 	roles := map[string]admin.Role{}
-	for _, version := range []string{"/weir/1", "/weir/2"} {
-		document := loadOpenAPI(viewer.t, strings.TrimPrefix(viewer.do("GET "+version+"/openapi"), "200 "))
-		for path, item := range document.Paths.Map() {
-			for method, operation := range item.Operations() {
-				role, documented := operation.Extensions["x-weir-role"].(string)
-				switch {
-				case documented:
-				case regexp.MustCompile(`^/config/|/renew$`).MatchString(path):
-					role = "admin"
-				case method != http.MethodGet, path == "/top", path == "/keyvals/{zone}":
-					role = "operator"
-				default:
-					role = "viewer"
-				}
-				roles[method+" "+version+path] = admin.Role(role)
-			}
+	document := loadOpenAPI(viewer.t, strings.TrimPrefix(viewer.do("GET /weir/2/openapi"), "200 "))
+	for path, item := range document.Paths.Map() {
+		for method, operation := range item.Operations() {
+			roles[method+" /weir/2"+path] = admin.Role(operation.Extensions["x-weir-role"].(string))
 		}
 	}
 	for _, path := range []string{
 		"/", "/9/", "/9/nginx", "/9/slabs", "/9/http/upstreams", "/9/http/upstreams/app/servers",
-		"/weir/1/here/figures", "/weir/1/here/servers", "/weir/1/here/requests", "/weir/1/here/certificates",
 	} {
 		roles["GET "+path] = admin.RoleViewer
 	}
@@ -138,7 +125,7 @@ func routeRoles(viewer apiUser) map[string]admin.Role {
 		"PATCH /9/http/upstreams/app/servers/1", "DELETE /4/http/upstreams/app/servers/1",
 		"POST /9/http/keyvals/flags", "PATCH /9/http/keyvals/flags", "DELETE /9/http/keyvals/none",
 		"GET /9/http/keyvals", "GET /4/http/keyvals/flags", "GET /9/http/keyvals/flags?key=a",
-		"GET /weir/1/nodes/n1/9/http/keyvals", "GET /weir/2/nodes/n1/9/http/keyvals/flags", "GET /weir/2/nodes/n1/9/http/%256beyvals/flags",
+		"GET /weir/2/nodes/n1/9/http/keyvals", "GET /weir/2/nodes/n1/9/http/keyvals/flags", "GET /weir/2/nodes/n1/9/http/%256beyvals/flags",
 		"GET /weir/2/nodes/n1/9/%252fhttp%252f%252fkeyvals", "GET /weir/2/nodes/n1/9/http/keyvals%3f",
 	} {
 		roles[route] = admin.RoleOperator
@@ -245,7 +232,7 @@ func TestLocationsWithRolesKeepBrowserChecksAndBodyLimits(t *testing.T) {
 	bearer := bearerOf(n, "/both", "ci", admin.RoleAdmin)
 	byVariable := apiUser{t: t}.at(n, "/both").with("X-Role", "admin")
 	rebinding := []string{"Host", "other.example", "Origin", "http://other.example"}
-	for _, line := range []string{"DELETE /9/connections", "POST /weir/1/changes/1/undo", "POST /weir/2/changes/1/undo"} {
+	for _, line := range []string{"DELETE /9/connections", "POST /weir/2/changes/1/undo"} {
 		bearer.with("Sec-Fetch-Site", "cross-site").expect(line, "^403.*CrossOrigin")
 		byVariable.with(rebinding...).expect(line, "^403.*UnknownHost")
 		bearer.with(rebinding...).expect(line, "^(204|404)")
@@ -257,7 +244,7 @@ func TestLocationsWithRolesKeepBrowserChecksAndBodyLimits(t *testing.T) {
 
 	padding := strings.Repeat(" ", 2*admin.MaxRequestBodyBytes)
 	bearer.expect("POST /weir/2/config/diff "+padding+`{"unknown":1}`, `^400.*unknown field`)
-	for _, path := range []string{"/weir/2/restore", "/weir/2/config/versions", "/weir/1/config/versions"} {
+	for _, path := range []string{"/weir/2/restore", "/weir/2/config/versions"} {
 		conn, err := net.Dial("tcp", n.Addr)
 		if err != nil {
 			t.Fatal(err)
@@ -299,12 +286,8 @@ func TestViewerReadsNothingConfidential(t *testing.T) {
 	c.mustApply(n, c.site("second", api), "--now")
 	viewer := bearerOf(n, "/api", "viewer", admin.RoleViewer)
 	administrator := bearerOf(n, "/api", "admin", admin.RoleAdmin)
-	var streams []*http.Response
-	for _, line := range []string{"GET /weir/1/events", "GET /weir/2/events"} {
-		stream := viewer.open(line)
-		defer stream.Body.Close()
-		streams = append(streams, stream)
-	}
+	stream := viewer.open("GET /weir/2/events")
+	defer stream.Body.Close()
 
 	n.CLI("keyval", "set", "flags", "MARKER-KEY", "MARKER-VALUE")
 	administrator.expect(`POST /9/http/keyvals/flags {"MARKER-PLUS-KEY":"MARKER-PLUS-VALUE"}`, "^201")
@@ -338,18 +321,14 @@ func TestViewerReadsNothingConfidential(t *testing.T) {
 	}
 
 	var seen bytes.Buffer
-	for _, stream := range streams {
-		for lines := bufio.NewScanner(io.TeeReader(stream.Body, &seen)); lines.Scan() && !strings.Contains(lines.Text(), "127.0.0.1:9"); {
-		}
+	for lines := bufio.NewScanner(io.TeeReader(stream.Body, &seen)); lines.Scan() && !strings.Contains(lines.Text(), "127.0.0.1:9"); {
 	}
 	n.CLI("token", "revoke", "viewer")
-	for _, stream := range streams {
-		if _, err := io.Copy(&seen, stream.Body); err != nil {
-			t.Errorf("the event stream outlasts its token: %v", err)
-		}
+	if _, err := io.Copy(&seen, stream.Body); err != nil {
+		t.Errorf("the event stream outlasts its token: %v", err)
 	}
 	if found := confidential.Find(seen.Bytes()); found != nil || !strings.Contains(seen.String(), "127.0.0.1:9") {
-		t.Errorf("the event streams show %q to a viewer, or lack the new server:\n%s", found, &seen)
+		t.Errorf("the event stream shows %q to a viewer, or lacks the new server:\n%s", found, &seen)
 	}
 }
 

@@ -79,7 +79,7 @@ func TestSharedConfigAPI(t *testing.T) {
 	t.Run("DNS rebinding", func(t *testing.T) {
 		// Over plain HTTP, a browser's same-origin GET has neither Origin nor Sec-Fetch-Site.
 		browsers := [][]string{{"User-Agent", "Mozilla/5.0"}, {"User-Agent", "set by a script", "Accept-Language", "en"}, {"Sec-Fetch-Site", "same-origin"}}
-		for _, path := range []string{"/rw/weir/1/config/versions/2", "/rw/weir/1/config/versions/2/diff", "/details/weir/1/top"} {
+		for _, path := range []string{"/rw/weir/2/config/versions/2", "/rw/weir/2/config/versions/2/diff", "/details/weir/2/top"} {
 			url := "http://" + n.Addr + path
 			for _, browser := range browsers {
 				for host, want := range map[string]int{"other.example": 403, "lb.example": 200, n.Addr: 200} {
@@ -101,7 +101,7 @@ func TestSharedConfigAPI(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := apiRequest(t, "POST", "http://"+n.Addr+"/rw/weir/1/config/versions", string(body))
+		r := apiRequest(t, "POST", "http://"+n.Addr+"/rw/weir/2/config/versions", string(body))
 		var result rollout.Result
 		if err := json.Unmarshal([]byte(r.body), &result); err != nil || result.Rollout == nil {
 			t.Fatalf("got %d %.300s", r.status, r.body)
@@ -120,7 +120,7 @@ func TestSharedConfigAPI(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := c.fetch(n, "POST", "/rw/weir/1/config/versions", string(body))
+			got := c.fetch(n, "POST", "/rw/weir/2/config/versions", string(body))
 			got = got[:min(len(got), 300)]
 			if !strings.Contains(got, want) {
 				t.Errorf("%d bytes: got %s, want %s", size, got, want)

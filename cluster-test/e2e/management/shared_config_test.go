@@ -229,14 +229,14 @@ func TestSharedConfig(t *testing.T) {
 	site := c.site("CONFIG-MARKER",
 		"location /private { auth_basic on; auth_basic_user_file users; proxy_pass http://app; } "+
 			"location /ro/ { api write=on; } location /rw/ { api role=admin; }")
-	shown := c.expect(last, 0, "too little traffic to evaluate", "apply", "--watch", "1ms", "--why", "login", site)
+	shown := c.expect(last, 0, "too little traffic to evaluate", "apply", "--watch", "1ms", "--reason", "login", site)
 	shown += c.expect(a, 0, "# file users: 28 bytes, not shown", "show") +
-		c.expect(a, 0, "users: added (contents not shown)", "diff") + c.expect(a, 0, "", "show", "--json")
+		c.expect(a, 0, "users: added (contents not shown)", "diff") + c.expect(a, 0, "", "show", "-o", "json")
 	c.expect(a, 0, "rolled back", "history")
 	for path, want := range map[string]string{
-		"/private": "200 ", "/ro/weir/1/config": `200 {"current":3`, "/ro/weir/1/config/versions/3": "403 ", "/ro/weir/1/config/versions/3/diff": "403 ",
-		"/rw/weir/1/config/versions/3": "CONFIG-MARKER", "/rw/weir/1/config/versions/3/diff?from=1": "CONFIG-MARKER", "/rw/weir/1/config/versions/9": "404 ",
-		"/ro/weir/1/history/events": "version 2 was rolled back",
+		"/private": "200 ", "/ro/weir/2/config": `200 {"current":3`, "/ro/weir/2/config/versions/3": "403 ", "/ro/weir/2/config/versions/3/diff": "403 ",
+		"/rw/weir/2/config/versions/3": "CONFIG-MARKER", "/rw/weir/2/config/versions/3/diff?from=1": "CONFIG-MARKER", "/rw/weir/2/config/versions/9": "404 ",
+		"/ro/weir/2/history/events": "version 2 was rolled back",
 	} {
 		got := c.get(b, path)
 		shown += got
@@ -249,13 +249,13 @@ func TestSharedConfig(t *testing.T) {
 	}
 	checkNotStored(t, a.Path("data"), "-MARKER")
 
-	if got := c.fetch(b, "POST", "/rw/weir/1/config/rollback", "{}"); !strings.HasPrefix(got, `200 {"rollout"`) {
+	if got := c.fetch(b, "POST", "/rw/weir/2/config/rollback", "{}"); !strings.HasPrefix(got, `200 {"rollout"`) {
 		t.Errorf("rollback through the API: %s", got)
 	}
 	c.awaitServed("first")
 	c.Await("the end of the rollback", func() error {
 		var status rollout.Status
-		out, _ := c.config(a, "status", "--json")
+		out, _ := c.config(a, "status", "-o", "json")
 		if err := json.Unmarshal([]byte(out), &status); err != nil || status.Current != 1 {
 			return errors.New(out)
 		}
@@ -394,7 +394,7 @@ func TestSharedConfigEscapes(t *testing.T) {
 		location /www/ { root .; autoindex on; }
 		location /any { alias $arg_f; }
 		location /exists { if (-e `+n.Path("")+`/$arg_f) { return 200 yes; } return 200 no; }
-		location /socket { proxy_pass http://unix:$arg_f:/v1/status; }`), "--now")
+		location /socket { proxy_pass http://unix:$arg_f:/v2/status; }`), "--now")
 	for path, want := range map[string]string{
 		"/www/file": "200 served", "/any?f=" + n.Path("www/file"): "200 served", "/exists?f=www": "200 yes",
 		"/www/secret": "403", "/www/data/node.json": "403", "/www/data/": "403", "/www/outside/file": "403",

@@ -45,7 +45,7 @@ func TestRotatingTicketKeyEndsQUICSessionsAndThoseOfOldProcess(t *testing.T) {
 	n.MainConf = fmt.Sprintf("stream { server { listen %s ssl; ssl_handshake_timeout 5m; %s return hello; } }", streamAddr, certificate)
 	c.Configure(fmt.Sprintf("server { listen LISTEN; listen %s quic; %s return 200; }", quicAddr, certificate))
 	c.Start()
-	n.AwaitOutput("ticket", "cluster", "status", "--json")
+	n.AwaitOutput("ticket", "cluster", "status", "-o", "json")
 
 	config := &tls.Config{InsecureSkipVerify: true, ServerName: "example.com", ClientSessionCache: &tlstest.FirstSessionCache{}}
 	dial := func() *tls.Conn {
