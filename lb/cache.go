@@ -60,7 +60,6 @@ func (c *compiler) wrapWithCache(l *site.Location, upstream *proxy.Fetcher) (req
 	conf := &l.Conf.UpstreamSettings().Cache
 	switch {
 	case !conf.Zone.IsZero(), !conf.Store.On && cache.UsesSlices(l.Conf.UpstreamSettings()):
-		c.g.caches.noteDefaultKey(conf, upstream)
 		return cache.New(c.cacheOptions(l, upstream))
 	case conf.Store.On:
 		return cache.NewFileStore(cache.FileStoreOptions{

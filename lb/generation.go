@@ -125,9 +125,8 @@ type upstreamState struct {
 // cacheZoneSet holds a generation's cache zones by name. A zone outlives the generation as long as another generation has it
 // open.
 type cacheZoneSet struct {
-	zones       map[string]*cacheZone
-	changedKeys []changedKey
-	closeOnce   sync.Once
+	zones     map[string]*cacheZone
+	closeOnce sync.Once
 }
 
 // cacheZone is a zone with the options to apply when the generation starts.

@@ -22,8 +22,6 @@ type CacheKey struct{ Zone, Key string }
 type PurgeTargets struct {
 	Keys    []CacheKey // sorted; none is covered by another
 	Skipped []string   // for each key that cannot be purged by prefix, the reason
-	// LegacyKeys are the further keys that a node with weir 0.1.0 must purge.
-	LegacyKeys []CacheKey
 }
 
 // PurgeTargets finds the cache keys of a URL by dry runs, as in Explain. A URL that ends in "*" is a prefix. It returns
@@ -44,8 +42,7 @@ func (b *Balancer) PurgeTargets(q ExplainRequest) (PurgeTargets, error) {
 	}
 	switch {
 	case len(s.keys) > 0:
-		keys := withoutCoveredKeys(s.keys)
-		return PurgeTargets{Keys: keys, Skipped: s.skipped, LegacyKeys: keysBeyond(keys, s.legacyKeys)}, nil
+		return PurgeTargets{Keys: withoutCoveredKeys(s.keys), Skipped: s.skipped}, nil
 	case len(s.skipped) > 0:
 		return PurgeTargets{}, fmt.Errorf("cannot purge by URL prefix: %s", strings.Join(s.skipped, "; "))
 	}
@@ -60,8 +57,6 @@ type purgeSearch struct {
 	isPrefix bool
 	keys     []CacheKey
 	skipped  []string
-
-	legacyKeys []CacheKey
 }
 
 // search adds the key of q's URL, and for a prefix those of the locations below it.
@@ -130,25 +125,18 @@ func (s *purgeSearch) add(q *ExplainRequest, e *request.Explanation) {
 	if e.CacheZone == "" {
 		return
 	}
-	if k, ok := s.target(e, e.LegacyCacheKey); ok {
-		s.legacyKeys = append(s.legacyKeys, k)
+	key := e.CacheKey
+	if !s.isPrefix && e.CacheSliced {
+		key += "bytes=*" // all slices of the URL
 	}
-	if k, ok := s.target(e, e.CacheKey); ok {
-		s.keys = append(s.keys, k)
+	if !s.isPrefix || strings.HasSuffix(key, "*") {
+		s.keys = append(s.keys, CacheKey{Zone: e.CacheZone, Key: key})
 		return
 	}
 	reason := fmt.Sprintf("the cache key %q of zone %s does not end with the URL", e.CacheKey, e.CacheZone)
 	if q.Method == http.MethodGet && !slices.Contains(s.skipped, reason) {
 		s.skipped = append(s.skipped, reason)
 	}
-}
-
-// target returns what to purge for a key of a dry run. ok is false if the URL is a prefix and the key is not.
-func (s *purgeSearch) target(e *request.Explanation, key string) (k CacheKey, ok bool) {
-	if !s.isPrefix && e.CacheSliced {
-		key += "bytes=*" // all slices of the URL
-	}
-	return CacheKey{Zone: e.CacheZone, Key: key}, !s.isPrefix || strings.HasSuffix(key, "*")
 }
 
 func hasLiteralPath(loc *site.Location) bool {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"os"
-	"slices"
 	"sync"
 
 	"github.com/weir-lb/weir/api"
@@ -92,10 +91,6 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 	a.Releases = release.New(env, a.Monitor.RecentCounts)
 	a.Releases.SetIdleStatus(a.Servers.IdleStatus)
 	purges := purge.NewFeature(env, plane.replication.ApplyPurge)
-	if n.oldProc.Version() == "0.1.0" {
-		pid := n.oldProc.PID()
-		purges.HasLegacyProcess = func() bool { return slices.Contains(plane.replication.ReplicaPIDs(), pid) }
-	}
 	var sharedConfig admin.Feature = rollout.Standalone{}
 	if n.cluster.Config() != nil {
 		a.Rollouts = rollout.NewFeature(env, rolloutHost{n})

@@ -21,7 +21,6 @@ func (c *Cache) explain(r *request.Request, z *Zone) (request.ResponseBody, requ
 	if r.Main() == r {
 		e.CacheZone = z.Name()
 		e.CacheKey = string(key)
-		e.LegacyCacheKey = string(c.legacyKey(r))
 		e.CacheSliced = c.slicingEnabled && (!c.keyIncludesSlice || strings.HasSuffix(c.Key.Value, "$slice_range"))
 	}
 	switch {

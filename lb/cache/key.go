@@ -16,19 +16,13 @@ var methodVariablePattern = regexp.MustCompile(`(?i)\$\{?request_method\b`)
 
 // cacheKey returns the key text for r. The default proxy_cache_key ends in the client's request URI. As in nginx, the URI for the
 // upstream replaces that if it differs: because of proxy_pass, a rewrite, an internal redirect or a subrequest.
-func (c *Cache) cacheKey(r *request.Request) []byte { return c.buildKey(r, c.keySuffix) }
-
-// legacyKey returns the key text that weir 0.1.0 has for r. Its default key ignores the URI and the Unix socket in proxy_pass.
-func (c *Cache) legacyKey(r *request.Request) []byte { return c.buildKey(r, nil) }
-
-// buildKey returns the key text for r. keySuffix is Options.KeySuffix.
-func (c *Cache) buildKey(r *request.Request, keySuffix func(*request.Request) []byte) []byte {
+func (c *Cache) cacheKey(r *request.Request) []byte {
 	if !c.hasDefaultKey {
 		return c.keyTemplate.Value(r)
 	}
 	var suffix []byte
-	if keySuffix != nil {
-		suffix = keySuffix(r)
+	if c.keySuffix != nil {
+		suffix = c.keySuffix(r)
 	}
 	// This takes 3% fewer instructions for a hit than the template of config.DefaultCacheKey.
 	scheme := "http"

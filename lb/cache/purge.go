@@ -19,9 +19,6 @@ func (c *Cache) purgeKey(r *request.Request, z *Zone) request.Action {
 	if r.EvalFailed() {
 		return r.Reject(http.StatusInternalServerError)
 	}
-	if legacy := c.legacyKeyToPurge(r, z, key); legacy != nil {
-		z.propagatePurge(legacy)
-	}
 	switch found, err := z.purgeEverywhere(key); {
 	case err != nil:
 		return r.Reject(http.StatusInternalServerError)
@@ -29,19 +26,6 @@ func (c *Cache) purgeKey(r *request.Request, z *Zone) request.Action {
 		return r.Reject(http.StatusNotFound)
 	}
 	return r.Reject(http.StatusNoContent)
-}
-
-// legacyKeyToPurge returns the key that weir 0.1.0 has instead of key, if another node or process may run that version. Otherwise it
-// returns nil.
-func (c *Cache) legacyKeyToPurge(r *request.Request, z *Zone, key []byte) []byte {
-	hasLegacyPeer := z.zoneSet.hasLegacyPeer.Load()
-	if hasLegacyPeer == nil || c.keySuffix == nil || c.HasExplicitKey() {
-		return nil
-	}
-	if legacy := c.legacyKey(r); !bytes.Equal(legacy, key) && (*hasLegacyPeer)() {
-		return legacy
-	}
-	return nil
 }
 
 // PurgeHandler implements the forms of proxy_cache_purge that the module ngx_cache_purge defines.
@@ -84,10 +68,8 @@ func (h *PurgeHandler) Serve(r *request.Request) request.Action {
 	}
 	key := h.cache.cacheKey(r)
 	purge := z.removeEverywhere
-	legacy := h.cache.legacyKeyToPurge(r, z, key)
 	if h.method != nil && h.method.WholeZone {
 		key = []byte("*")
-		legacy = nil
 		purge = z.purgeEverywhere
 	}
 	switch {
@@ -96,9 +78,6 @@ func (h *PurgeHandler) Serve(r *request.Request) request.Action {
 	case r.Explanation != nil:
 		r.Explainf("cache %q: key %q would be purged", z.Name(), key)
 		return request.Done
-	}
-	if legacy != nil {
-		z.propagatePurge(narrowestPurge(legacy))
 	}
 	switch found, err := purge(key); {
 	case err != nil:
@@ -180,10 +159,6 @@ func (s *ZoneSet) SetPurgeForwarder(f PurgeForwarder) { s.purgeForwarder.Store(&
 
 // OnPurgeRequest registers f to be called after each purge request, but not after invalidations.
 func (s *ZoneSet) OnPurgeRequest(f func(zone string, key []byte)) { s.purgeObserver.Store(&f) }
-
-// SetLegacyPeerCheck registers f, which reports whether another node or process may run weir 0.1.0. Purge requests then also pass on the
-// key of that version.
-func (s *ZoneSet) SetLegacyPeerCheck(f func() bool) { s.hasLegacyPeer.Store(&f) }
 
 func (z *Zone) purgeInOtherProcesses(key []byte, explicit bool) (found bool) {
 	f := z.zoneSet.purgeForwarder.Load()

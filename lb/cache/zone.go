@@ -74,7 +74,6 @@ type ZoneSet struct {
 
 	purgeForwarder atomic.Pointer[PurgeForwarder]                // nil until the first binary upgrade calls SetPurgeForwarder
 	purgeObserver  atomic.Pointer[func(zone string, key []byte)] // set by OnPurgeRequest; nil without a cluster
-	hasLegacyPeer  atomic.Pointer[func() bool]                   // set by SetLegacyPeerCheck; may be nil
 }
 
 // PauseEviction pauses or resumes eviction in all zones. See store.ZoneSet.PauseEviction.

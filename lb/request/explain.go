@@ -15,7 +15,6 @@ type Explanation struct {
 
 	CacheZone, CacheKey string // empty unless the request reaches a cache
 	CacheSliced         bool   // the response is stored in slices, whose keys are CacheKey followed by "bytes=" and a range
-	LegacyCacheKey      string // the CacheKey of weir 0.1.0
 
 	Test *dryrun.Exchange // if set, a stand-in responds in place of the peer
 }

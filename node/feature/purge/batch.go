@@ -14,7 +14,8 @@ type batch struct {
 	ID        string   `json:"id"`
 	Purges    []Purge  `json:"purges"`
 	Confirmed []string `json:"confirmed,omitempty"` // IDs of the nodes that have applied the batch; the sender is the first
-	// HasCurrentKeys says that the sender does not run 0.1.0. Releases before 0.3.0 omit it.
+
+	// COMPAT(0.3.0): without HasCurrentKeys, here and in logEntry, 0.3.0 may take the keys for those of 0.1.0 and purge too much.
 	HasCurrentKeys bool `json:"current_keys,omitempty"`
 
 	size int // approximate JSON length of the purges; maintained only for Service.unsentPurges
@@ -73,7 +74,7 @@ func totalSize(batches []batch) (size int) {
 
 // collapseToZonePurges merges batches, which must not be empty, into one small batch that purges each affected zone entirely.
 func collapseToZonePurges(batches []batch) batch {
-	all := batch{Version: formatVersion, ID: rand.Text(), Confirmed: slices.Clone(batches[0].Confirmed)}
+	all := batch{Version: formatVersion, ID: rand.Text(), Confirmed: slices.Clone(batches[0].Confirmed), HasCurrentKeys: true}
 	for _, b := range batches {
 		all.Purges = wholeZonePurges(append(all.Purges, b.Purges...))
 		all.Confirmed = slices.DeleteFunc(all.Confirmed, func(id string) bool { return !slices.Contains(b.Confirmed, id) })

@@ -12,16 +12,13 @@ import (
 type clusterAPI interface {
 	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
 	Capabilities(id string) capability.Set
-	MayRunVersion010(id string) bool
 	SelfID() state.NodeID
 	State() *state.State
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.
 type balancerAPI interface {
-	CacheKeysFromLegacy(lb.CacheKey) []lb.CacheKey
 	CacheZoneNames() []string
-	LegacyCacheKeys(lb.CacheKey) []lb.CacheKey
 	PurgeTargets(q lb.ExplainRequest) (lb.PurgeTargets, error)
 	SyncPurges(list []lb.Purge) error
 }

@@ -38,7 +38,7 @@ type logEntry struct {
 }
 
 func (b *batch) logEntry() *logEntry {
-	return &logEntry{ID: b.ID, Purges: b.Purges, Confirmed: b.Confirmed, HasCurrentKeys: b.HasCurrentKeys}
+	return &logEntry{ID: b.ID, Purges: b.Purges, Confirmed: b.Confirmed, HasCurrentKeys: true}
 }
 
 var headerDocument = store.Document[purgeLogHeader]{Key: purgeLogHeaderKey, Version: formatVersion, WrapError: wrapReadError}
@@ -163,7 +163,7 @@ func (s *Service) applyLog(at logPosition) (logPosition, error) {
 			return at, errLogTrimmedDuringRead
 		}
 		if !slices.Contains(b.Confirmed, s.opts.SelfID) {
-			_ = s.applyPurges(s.withCurrentKeys(&b)) // those that fail are deferred, so that they do not block later ones
+			_ = s.applyPurges(b.Purges) // those that fail are deferred, so that they do not block later ones
 		}
 		at = at.next(b.ID)
 	}

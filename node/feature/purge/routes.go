@@ -66,8 +66,6 @@ type PurgedKey struct {
 // Feature is the admin.Feature of cache purges.
 type Feature struct {
 	admin.BaseFeature
-	// HasLegacyProcess reports whether an old process of this node runs weir 0.1.0. It may be nil, and must be set before the node serves.
-	HasLegacyProcess func() bool
 
 	env        *admin.Env
 	cluster    clusterAPI
@@ -79,7 +77,6 @@ type Feature struct {
 // NewFeature returns the Feature of a node whose cluster is not open yet. purgeLocal purges the cache in all of its processes.
 func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error)) *Feature {
 	f := &Feature{env: env, cluster: env.Cluster, balancer: env.Balancer, purgeLocal: purgeLocal}
-	env.Balancer.SetLegacyPeerCheck(f.hasLegacyPeer)
 	if env.Cluster.Config() == nil {
 		return f
 	}
@@ -108,7 +105,6 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 			return err
 		},
 		SyncLocalCache: func(list []Purge) error { return f.balancer.SyncPurges(explicitPurges(list)) },
-		currentKeysOf:  f.currentKeysOf,
 	})
 	f.service.open() // purge requests arrive before the controllers start
 	env.Cluster.HandleMembersOnly(PurgeRPC, f.service.HandleRPC)
@@ -185,7 +181,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 	r = Result{Zone: first.Zone, Key: first.Key, Skipped: targets.Skipped, Coverage: admin.Coverage{Nodes: []string{}, Missing: []admin.MissingNode{}}}
 	var purges []Purge
 	var localErr error
-	for _, k := range append(targets.Keys, f.legacyKeys(&q, &targets)...) {
+	for _, k := range targets.Keys {
 		if zones := f.balancer.CacheZoneNames(); !slices.Contains(zones, k.Zone) {
 			unknown := &admin.Error{Code: admin.BadRequest, Text: fmt.Sprintf("%v %q", lb.ErrUnknownCacheZone, k.Zone), Known: zones}
 			return r, f.env.NotConfiguredError(unknown, "cache zone", k.Zone)
@@ -242,8 +238,6 @@ func pendingReason(n *admin.Node, err error) string {
 		return err.Error()
 	case !responded:
 		return admin.ReasonUnreachable
-	case !wasDeferred(err):
-		return admin.ReasonOlderVersion
 	}
 	return handlerErr.Error()
 }

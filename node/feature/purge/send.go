@@ -185,5 +185,5 @@ func (s *Service) HandleRPC(_ context.Context, body []byte) ([]byte, error) {
 	if err := durable.DecodeVersionedJSON(body, formatVersion, &b); err != nil {
 		return nil, fmt.Errorf("decode cache purges: %w", err)
 	}
-	return nil, s.applyPurges(s.withCurrentKeys(b.logEntry()))
+	return nil, s.applyPurges(b.Purges)
 }

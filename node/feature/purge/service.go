@@ -44,9 +44,6 @@ type Options struct {
 	SyncLocalCache func([]Purge) error
 	Tasks          *task.Supervisor
 	Log            *errorlog.Logger
-
-	// currentKeysOf returns what else to purge for a purge from the given node, which may be "". It may be nil.
-	currentKeysOf func(node string, p Purge) []Purge
 }
 
 // Service sends this node's purges to the others, and applies theirs. It is safe for concurrent use.
