@@ -1,7 +1,6 @@
 package lb
 
 import (
-	"context"
 	"encoding/gob"
 	"errors"
 	"fmt"
@@ -29,10 +28,8 @@ import (
 // kind and zone.
 type stateRecordHeader struct{ Kind, Zone string }
 
-const (
-	recordKindSessions = "sessions"
-	recordKindEnd      = "end" // marks the end of the state sent during a binary upgrade
-)
+// recordKindEnd marks the end of the state.
+const recordKindEnd = "end"
 
 // maxStickySessionSyncLag is the period before a binary upgrade in which sticky sessions learned by the old process may
 // not have reached other nodes yet.
@@ -100,7 +97,7 @@ func (b *Balancer) upgradeStateCodecs(g *generation) []upgradeStateCodec {
 			func(u *upstreamState, saved []health.SavedPeerHealth) { b.healthChecker.Load(saved) }),
 		newSingleValueStateCodec("upstream", g.upstreams, func(u *upstreamState) upstream.SavedUpstream { return u.upstream.Save(clockBase) },
 			func(u *upstreamState, saved upstream.SavedUpstream) { u.upstream.Load(saved, clockBase) }),
-		newChunkedStateCodec(recordKindSessions, g.sessionZones, func(s *stickyLearnZone) iter.Seq[[]byte] { return s.sessions.Save() },
+		newChunkedStateCodec("sessions", g.sessionZones, func(s *stickyLearnZone) iter.Seq[[]byte] { return s.sessions.Save() },
 			func(s *stickyLearnZone, saved []byte) {
 				s.sessions.Load(saved, now.Add(-maxStickySessionSyncLag).UnixNano(), now.UnixNano())
 			}),
@@ -129,41 +126,6 @@ func (b *Balancer) SaveUpgradeState(w io.Writer) error {
 		}
 	}
 	return out.Encode(stateRecordHeader{Kind: recordKindEnd})
-}
-
-// ForwardStickySessions writes the sticky sessions that this process learns after SaveUpgradeState, until ctx is done.
-// Each batch needs one LoadUpgradeState call. It is used in a binary upgrade to a weir version that lacks state
-// replication (replica.go).
-func (b *Balancer) ForwardStickySessions(ctx context.Context, w io.Writer) error {
-	g := b.currentGen.Load()
-	if g == nil {
-		return nil
-	}
-	b.clusterPublisher.sendSessionsToNewProcess.Store(true)
-	defer g.configureSessionZones(b.clusterPublisher)
-	defer b.clusterPublisher.sendSessionsToNewProcess.Store(false)
-	updated := make(chan struct{}, 1)
-	for _, s := range g.sessionZones {
-		s.sessions.TrackUpdates(func(int) { trySignal(updated) })
-	}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-updated:
-		}
-		out := gob.NewEncoder(w)
-		for zone, s := range g.sessionZones {
-			if saved := s.sessions.SaveUpdates(); len(saved) > 0 {
-				if err := errors.Join(out.Encode(stateRecordHeader{recordKindSessions, zone}), out.Encode(saved)); err != nil {
-					return err
-				}
-			}
-		}
-		if err := out.Encode(stateRecordHeader{Kind: recordKindEnd}); err != nil {
-			return err
-		}
-	}
 }
 
 // LoadUpgradeState reads the output of the old process's SaveUpgradeState, and nothing beyond it, into the zones of the active

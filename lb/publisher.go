@@ -34,8 +34,6 @@ type clusterPublisher struct {
 	limitCountsPending chan struct{} // signals that rate limit counts are pending
 	limitCountBuf      []zone.KeyRequestCount
 
-	sendSessionsToNewProcess atomic.Bool // during a binary upgrade, sticky session updates go to the new process instead of the cluster
-
 	activeSessionQueries                                        atomic.Int64 // requests waiting for other nodes to look up their sticky session
 	sessionQueriesSent, sessionQueryHits, sessionQueriesSkipped atomic.Uint64
 }
@@ -67,7 +65,7 @@ func trySignal(ch chan struct{}) {
 // publishSessions sends other nodes the pending sticky session updates of all zones with sync.
 func (l *clusterPublisher) publishSessions(g *generation) {
 	for zone, s := range g.sessionZones {
-		if !s.conf.Sync || l.sendSessionsToNewProcess.Load() {
+		if !s.conf.Sync {
 			continue
 		}
 		updates := s.sessions.TakeUpdates(l.sessionBuf)

@@ -172,7 +172,7 @@ type StatsUpdate struct {
 	Series []stats.Sample
 	Top    []stats.ExportedTopEntry
 	Traces []*Traced
-	// TraceSamples are apart from Traces, because an older version would list them as failures.
+	// TraceSamples holds the traces that are no failures.
 	TraceSamples []*Traced `json:",omitempty"`
 }
 

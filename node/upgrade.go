@@ -125,7 +125,6 @@ func (l *mainLoop) upgradeOptions(timeout, watch time.Duration) upgrade.Options 
 		Node:           l,
 		Balancer:       l.dataPlane().Balancer,
 		SetDrained:     l.setDrained,
-		EndSteering:    func() { l.alertOnError("cannot stop passing on packets", l.steering.Load().End()) },
 		Replication:    l.dataPlane().replication,
 		Speaker:        l.speaker,
 		Log:            l.logger.errorLogger(),
@@ -165,22 +164,22 @@ func (n *Node) testConfigWithBinary(path string) error {
 
 // ReleaseResources gives up the data directory, cluster membership, control socket and pid file for the new process of
 // a binary upgrade. It implements upgrade.Node.
-func (l *mainLoop) ReleaseResources(replicated bool) {
+func (l *mainLoop) ReleaseResources() {
 	l.alertOnError("cannot hand over the pid file and Unix sockets", l.privsep.SetFilesHandedOver(true))
 	if l.pidFile != "" {
 		l.alertOnError("cannot write the .oldbin pid file", l.privsep.WriteOldProcessPIDFile(l.pidFile))
 	}
 	timeout, _, _ := l.upgradeCommand.upgradeOpts.Durations() // startUpgrade has checked them
-	l.releaseExclusiveResources(true, replicated, timeout+vipHandoverTimeout)
+	l.releaseExclusiveResources(true, timeout+vipHandoverTimeout)
 }
 
 // releaseExclusiveResources releases the data directory, the cluster membership and the control socket, but not the pid
 // file, for the other process of a binary upgrade. This process then becomes a replica of that one's state; see
-// replica.Replicator.DemoteToReplica for the arguments. Errors are only logged: the other process detects any that
+// replica.Replicator.DemoteToReplica for standby. Errors are only logged: the other process detects any that
 // matter when it acquires the resources.
-func (n *Node) releaseExclusiveResources(standby, replicated bool, keepVIPsFor time.Duration) {
+func (n *Node) releaseExclusiveResources(standby bool, keepVIPsFor time.Duration) {
 	n.apiPort.Pause() // first, because its requests in flight need Raft
-	n.dataPlane().replication.DemoteToReplica(standby, replicated)
+	n.dataPlane().replication.DemoteToReplica(standby)
 	defer n.dataPlane().replication.StartFollowingPrimary()
 	n.stopControlListeners()
 	n.alertOnError("cannot hand over the passing on of packets", n.steering.Load().HandOver())
@@ -464,11 +463,11 @@ func (l *mainLoop) stopOldProcess(cmd Command) {
 
 // returnResourcesToOldProcess stops accepting clients and returns the data directory, cluster membership, control socket and
 // pid file to the old process when an upgrade is rolled back. This process finishes serving its existing clients.
-func (n *Node) returnResourcesToOldProcess(replicated bool) {
+func (n *Node) returnResourcesToOldProcess() {
 	n.speaker.Detach()
 	n.alertOnError("cannot hand back the BGP sessions", n.speaker.Close())
 	n.alertOnError("cannot stop accepting clients", n.dataPlane().PauseAccept())
-	n.releaseExclusiveResources(false, replicated, vipHandoverTimeout)
+	n.releaseExclusiveResources(false, vipHandoverTimeout)
 	n.apiPort.CloseSockets()
 	n.alertOnError("cannot hand back the pid file and Unix sockets", n.privsep.SetFilesHandedOver(true))
 	// The old process recreates the pid file and control socket, so do not remove them at exit.

@@ -22,7 +22,7 @@ func TestRollbackWithDNSPortTaken(t *testing.T) {
 	conf := m.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }")
 	conf = strings.Replace(conf, "expect 1;", "expect 1; dns "+at+" zone=lb.example;", 1)
 	l := m.startNode(t, 1, conf)
-	l.releaseExclusiveResources(true, false, 0)
+	l.releaseExclusiveResources(true, 0)
 	taken, err := net.ListenPacket("udp", at)
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestFailedRejoinIsRetried(t *testing.T) {
 	m := newRealMachine(t)
 	l := m.startNode(t, 1, m.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
 	c := &mainLoop{Node: l.Node}
-	c.releaseExclusiveResources(true, false, 0)
+	c.releaseExclusiveResources(true, 0)
 	taken, err := net.Listen("tcp", m.net+"1:7947")
 	if err != nil {
 		t.Fatal(err)

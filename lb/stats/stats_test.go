@@ -117,7 +117,7 @@ func TestTopWindowAndHandover(t *testing.T) {
 		s.Record(&RequestResult{EndUnixSec: start.Unix() + 60*minute, ClientAddr: []byte("a"), RequestTarget: []byte("/\xff" + strings.Repeat("x", 500))})
 	}
 	now := start.Add(2 * time.Minute)
-	to.ImportTopEntries(now.Add(time.Minute), from.ExportTopEntries(now))
+	to.addUnsharedTop(now.Add(time.Minute), from.takeUnsharedTop(now))
 	if rows := from.TopClientsAndPaths(now); len(rows) > 0 {
 		t.Errorf("got %v after the export, want nothing", rows)
 	}
@@ -128,26 +128,6 @@ func TestTopWindowAndHandover(t *testing.T) {
 		}
 		if got != 2*want { // the client and the path
 			t.Errorf("%d minutes after the last request: got %d, want %d", i+1, got, 2*want)
-		}
-	}
-}
-
-// Older versions use ExportTopEntries and ImportTopEntries for the handover.
-func TestTopRollbackBetweenVersions(t *testing.T) {
-	now := time.Unix(6e8, 0)
-	for _, isDowngrade := range []bool{false, true} {
-		old := NewCollector()
-		failing := NewCollector()
-		old.NewSeries(Key{Kind: Total}, nil).Record(&RequestResult{EndUnixSec: now.Unix(), ClientAddr: []byte("a")})
-		if isDowngrade {
-			failing.ImportTopEntries(now, old.ExportTop(now, true))
-			old.ImportTop(now, failing.ExportTopEntries(now), false)
-		} else {
-			failing.ImportTop(now, old.ExportTopEntries(now), true)
-			old.ImportTopEntries(now, failing.ExportTop(now, false))
-		}
-		if rows := old.TopClientsAndPaths(now); len(rows) != 1 || rows[0].Requests != 1 {
-			t.Errorf("downgrade %t: got %+v, want one request", isDowngrade, rows)
 		}
 	}
 }

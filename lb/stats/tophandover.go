@@ -15,15 +15,14 @@ type ExportedTopEntry struct {
 	Counts       [topKWindowMinutes]uint32        // one count per minute, newest first
 	Latencies    [topKWindowMinutes]minuteLatency `json:",omitzero"`
 
-	// IsCopy means that the sender keeps the counts. Older versions give them away, and return all that they have after a rollback.
+	// COMPAT(0.3.0): without IsCopy, 0.3.0 assumes that the sender has given the counts away, and loses or doubles them in a rollback.
 	IsCopy bool
 }
 
 // sharedTopTables holds the counts that the other process of a binary upgrade has too. The shards hold those that it lacks.
 type sharedTopTables struct {
-	mu          sync.Mutex  // locked before a shard
-	tables      *topKTables // nil until the first upgrade
-	hasExported bool
+	mu     sync.Mutex  // locked before a shard
+	tables *topKTables // nil until the first upgrade
 }
 
 func (s *sharedTopTables) entries(now time.Time) []ExportedTopEntry {
@@ -45,11 +44,10 @@ func (s *sharedTopTables) merge(seed maphash.Seed, now time.Time, in ExportedTop
 func (c *Collector) ExportTop(now time.Time, all bool) (list []ExportedTopEntry) {
 	c.sharedTop.mu.Lock()
 	defer c.sharedTop.mu.Unlock()
-	c.sharedTop.hasExported = true
 	if all {
 		list = c.sharedTop.entries(now)
 	}
-	for _, e := range c.ExportTopEntries(now) {
+	for _, e := range c.takeUnsharedTop(now) {
 		c.sharedTop.merge(c.hashSeed, now, e)
 		list = append(list, e)
 	}
@@ -62,24 +60,19 @@ func (c *Collector) ExportTop(now time.Time, all bool) (list []ExportedTopEntry)
 // ImportTop adds entries from the other process of a binary upgrade. If shared is true, an incremental ExportTop does not send back
 // those that the process has kept.
 func (c *Collector) ImportTop(now time.Time, list []ExportedTopEntry, shared bool) {
+	if !shared {
+		c.addUnsharedTop(now, list)
+		return
+	}
 	c.sharedTop.mu.Lock()
 	defer c.sharedTop.mu.Unlock()
-	var unshared []ExportedTopEntry
 	for _, in := range list {
-		switch {
-		case in.IsCopy && shared:
-			c.sharedTop.merge(c.hashSeed, now, in)
-		case !in.IsCopy && c.sharedTop.hasExported:
-			// The entry may include this process's own requests, and a count must never be too high.
-		default:
-			unshared = append(unshared, in)
-		}
+		c.sharedTop.merge(c.hashSeed, now, in)
 	}
-	c.ImportTopEntries(now, unshared)
 }
 
-// ExportTopEntries removes and returns the top entries that no other process has.
-func (c *Collector) ExportTopEntries(now time.Time) (list []ExportedTopEntry) {
+// takeUnsharedTop removes and returns the top entries that no other process has.
+func (c *Collector) takeUnsharedTop(now time.Time) (list []ExportedTopEntry) {
 	c.eachShard(func(h *counterShard) {
 		list = append(list, h.topKTables.entries(now)...)
 		h.topKTables = topKTables{}
@@ -87,8 +80,8 @@ func (c *Collector) ExportTopEntries(now time.Time) (list []ExportedTopEntry) {
 	return list
 }
 
-// ImportTopEntries adds top entries that no other process has.
-func (c *Collector) ImportTopEntries(now time.Time, list []ExportedTopEntry) {
+// addUnsharedTop adds top entries that no other process has.
+func (c *Collector) addUnsharedTop(now time.Time, list []ExportedTopEntry) {
 	h := c.acquireShard()
 	defer c.releaseShard(h)
 	for _, in := range list {

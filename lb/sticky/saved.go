@@ -20,9 +20,6 @@ func (s *Table) Save() iter.Seq[[]byte] {
 	}
 }
 
-// SaveUpdates removes the session changes queued for other nodes and returns them encoded as by Save.
-func (s *Table) SaveUpdates() []byte { return encodeSessions(s.TakeUpdates(nil)) }
-
 func encodeSessions(list []Session) []byte {
 	b := make([]byte, 0, len(list)*savedSessionSize)
 	for i := range list {

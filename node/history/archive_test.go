@@ -158,16 +158,3 @@ func TestEventRepeatedAfterRestartIsListedAgain(t *testing.T) {
 		t.Errorf("got %+v, want two events of two nodes each", list)
 	}
 }
-
-func TestSnapshotOfOlderVersionBeginsWithItsStartEvent(t *testing.T) {
-	t.Parallel()
-	old, _ := recordRun(0, 5)
-	s := old.Save()
-	s.Recorded = Span{}
-	var h History
-	h.Load(&s)
-	h.Record(secondsAfterNoon(6), newCounters(0))
-	if got, want := h.Recorded(), (Span{noon.Unix(), noon.Unix() + 7}); got != want {
-		t.Errorf("got %v, want %v", got, want)
-	}
-}

@@ -27,7 +27,7 @@ type intervalStats struct {
 	encodedCounts
 }
 
-// encodedCounts is a sequence of request counts. The histograms are separate, because older versions do not know them.
+// encodedCounts is a sequence of request counts. The histograms are separate, because they have a size limit of their own.
 type encodedCounts struct {
 	counters   []byte // each written by appendCounters
 	histograms []byte // each with its length as a varint; they may end before the counters do

@@ -163,7 +163,7 @@ type Snapshot struct {
 	Frames             []SavedFrame
 	Baseline           map[int]string // cumulative request counts at the last History.Record, encoded, by index in Keys
 	BaselineHistograms map[int]string // the latency histograms of Baseline
-	Recorded           Span           // zero if an older version wrote the snapshot
+	Recorded           Span
 	LastError          time.Time
 	Events             map[string][]Event
 }
@@ -238,9 +238,6 @@ func (h *History) Load(s *Snapshot) {
 	h.lastErrorTime = s.LastError
 	h.eventsByKind = s.Events
 	h.recorded = s.Recorded
-	if lifecycle := s.Events[ReloadEvent]; h.recorded.Start == 0 && len(lifecycle) > 0 {
-		h.recorded.Start = lifecycle[0].Time.Unix() // the first one records the start of the node
-	}
 	for i, counts := range s.Baseline {
 		h.lastRecordedCounts[*key(i)] = recordedSeriesCounts{key(i), encodedCounts{[]byte(counts), []byte(s.BaselineHistograms[i])}}
 	}

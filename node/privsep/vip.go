@@ -27,10 +27,9 @@ import (
 type vipRequest struct {
 	Want         uint64 // the virtual IPs to hold, as a bit set of their indexes
 	Connectivity uint16 // a vip.Connectivity
-	// Loss is an encoded readiness.Loss. Older versions read it as part of Connectivity, so it is 0 until a response has AcceptsLoss.
-	Loss     uint8
-	_        uint8
-	HandOver bool // selects VIPHolder.HandOver instead of VIPHolder.Hold
+	Loss         uint8  // an encoded readiness.Loss
+	_            uint8
+	HandOver     bool // selects VIPHolder.HandOver instead of VIPHolder.Hold
 }
 
 // vipResponse is the response to a vipRequest.
@@ -39,7 +38,8 @@ type vipResponse struct {
 	Pending bool   `json:",omitempty"` // the result of HandOver: some address has not been adopted by the new process yet
 	Error   string `json:",omitempty"`
 
-	AcceptsLoss bool `json:",omitempty"` // see vipRequest.Loss
+	// COMPAT(0.3.0): a serving process of 0.3.0 sends no loss until a response has AcceptsLoss.
+	AcceptsLoss bool `json:",omitempty"`
 
 	LoopbackProblems []string `json:",omitempty"` // on the connection of opOpenLoopbackConn
 	LoopbackNotices  []string `json:",omitempty"` // likewise; for the log
@@ -87,7 +87,6 @@ type vipClient struct {
 	awaitingResponse bool   // a request to the privileged process still awaits its response
 	partialResponse  []byte // the bytes of the pending response read so far
 	loss             readiness.Loss
-	acceptsLoss      bool // see vipRequest.Loss
 }
 
 var errTimeout = errors.New(`the privileged process ("weir: keeper") does not respond; it may be stopped`)
@@ -139,12 +138,7 @@ func (c *vipClient) SetLoss(loss readiness.Loss) { c.loss = loss }
 
 // Hold implements vip.VIPHolder.
 func (c *vipClient) Hold(want vip.VIPIndexSet, connectivity vip.Connectivity) ([]vip.VIPState, error) {
-	req := vipRequest{Want: uint64(want), Connectivity: uint16(connectivity)}
-	if c.acceptsLoss {
-		req.Loss = c.loss.Encode()
-	}
-	resp, err := c.call(req)
-	c.acceptsLoss = c.acceptsLoss || resp.AcceptsLoss
+	resp, err := c.call(vipRequest{Want: uint64(want), Connectivity: uint16(connectivity), Loss: c.loss.Encode()})
 	return resp.States, err
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/gob"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -81,10 +80,7 @@ func (p *Replicator) serveAPIWrite(w http.ResponseWriter, r *http.Request, e adm
 		defer p.activeAPIWrites.Done()
 		local.ServeHTTP(waitForReplicasWriter{w, p}, r)
 	case roleConnectedReplica:
-		err := p.forwardToPrimary(w, r, e, body)
-		if errors.Is(err, errPrimaryLacksRoles) {
-			writeError(w, http.StatusServiceUnavailable, string(admin.NotReady), err.Error()+"; retry on a new connection")
-		} else if err != nil {
+		if err := p.forwardToPrimary(w, r, e, body); err != nil {
 			writeError(w, http.StatusGatewayTimeout, string(admin.OutcomeUnknown), fmt.Sprintf("outcome unknown: no response from the new process: %v", err))
 		}
 	default:
@@ -120,15 +116,14 @@ func (w waitForReplicasWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// A process that knows neither roles nor tokens would ignore them, so requests that depend on them have a path that it lacks.
-const (
-	adminPath          = "/admin"
-	adminPathWithRoles = "/admin-with-roles"
-	// headerForwarded marks the responses of serveForwarded, to tell them from that to an unknown path.
-	headerForwarded = "X-Weir-Forwarded"
-)
+// adminPath is where the primary serves a forwardedRequest.
+const adminPath = "/admin"
 
-var errPrimaryLacksRoles = errors.New("this process was replaced by a version of weir that supports neither roles nor tokens")
+// COMPAT(0.3.0): a replica of 0.3.0 sends requests with a role or a token to adminPathWithRoles, and requires headerForwarded in the response.
+const (
+	adminPathWithRoles = "/admin-with-roles"
+	headerForwarded    = "X-Weir-Forwarded"
+)
 
 // forwardToPrimary proxies r to this node's primary process, which holds the cluster state. On an error nothing has
 // been written to w.
@@ -144,11 +139,7 @@ func (p *Replicator) forwardToPrimary(w http.ResponseWriter, r *http.Request, e 
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	path := adminPath
-	if f.Client.RequiresRole || (!e.Metrics && admin.TokenOf(r.Header) != "") {
-		path = adminPathWithRoles
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://primary"+path, &encoded)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://primary"+adminPath, &encoded)
 	if err != nil {
 		return err
 	}
@@ -157,10 +148,6 @@ func (p *Replicator) forwardToPrimary(w http.ResponseWriter, r *http.Request, e 
 		return err
 	}
 	defer response.Body.Close()
-	if path == adminPathWithRoles && response.Header.Get(headerForwarded) == "" {
-		return errPrimaryLacksRoles
-	}
-	response.Header.Del(headerForwarded)
 	response.Header.Del("Connection")
 	maps.Copy(w.Header(), response.Header)
 	w.WriteHeader(response.StatusCode)

@@ -46,7 +46,7 @@ const (
 	rolePrimary                processRole = iota
 	roleReplicaAwaitingPrimary             // a replica that is waiting for a primary
 	roleConnectedReplica                   // a replica that is up to date
-	roleOrphanedReplica                    // a replica whose primary process has exited, or runs a weir too old to replicate state
+	roleOrphanedReplica                    // a replica whose primary process has exited
 )
 
 // Options connect a Replicator to its node.
@@ -207,12 +207,11 @@ func (p *Replicator) currentRole(ctx context.Context, wait bool) processRole {
 }
 
 // DemoteToReplica makes this process a replica during an upgrade, and returns when its last API write is done. standby means
-// that a rollback may make it the primary again. replicated is false if the new process is a weir version without
-// replication.
-func (p *Replicator) DemoteToReplica(standby, replicated bool) {
+// that a rollback may make it the primary again.
+func (p *Replicator) DemoteToReplica(standby bool) {
 	p.mu.Lock()
 	p.mayBePromotedOnRollback = standby
-	if replicated && p.connQueue != nil {
+	if p.connQueue != nil {
 		p.setRole(roleReplicaAwaitingPrimary)
 	} else {
 		p.setRole(roleOrphanedReplica)

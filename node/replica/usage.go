@@ -50,12 +50,8 @@ func (p *Replicator) OldProcessUses() (map[config.UpstreamKey]idle.Uses, idle.St
 	}
 	inFlight := usageReport{}
 	for pid, f := range p.replicas {
-		switch {
-		case f.conn == nil:
-		case f.lagging:
+		if f.conn != nil && f.lagging {
 			status.Unknown = append(status.Unknown, fmt.Sprintf("has an old process (%d) that does not respond", pid))
-		case !f.lastAck.ReportsUsage:
-			status.Unknown = append(status.Unknown, fmt.Sprintf("has an old process (%d) of an older version", pid))
 		}
 		inFlight.addInFlight(f.lastAck.Usage)
 	}

@@ -26,9 +26,8 @@ import (
 // Node is what an upgrade needs from the old process. Its methods are called from those of NewProcess.
 type Node interface {
 	// ReleaseResources gives up what only one process can hold: the data directory, the cluster membership, the control
-	// socket and the pid file. replicated is false if the new process runs a weir version that cannot replicate state
-	// to this one.
-	ReleaseResources(replicated bool)
+	// socket and the pid file.
+	ReleaseResources()
 	// APISockets returns the listening sockets of api_listen, which the node keeps open for a rollback.
 	APISockets() []*os.File
 	// WriteRuntimeChanges serializes the changes made at runtime, such as to upstream servers, for the new process,
@@ -64,7 +63,6 @@ type Options struct {
 	Node           Node
 	Balancer       *lb.Balancer
 	SetDrained     func(on bool) // nil for Balancer.SetDraining
-	EndSteering    func()        // called before the resources are released, if the new binary cannot pass on packets; may be nil
 	Replication    *replica.Replicator
 	Speaker        *bgp.Speaker // may be nil
 	Log            *errorlog.Logger
@@ -89,7 +87,7 @@ type NewProcess struct {
 	stageTimer        *time.Timer          // timeout of the current stage
 	healthCheckResult chan error           // result of probing the new process during the --watch period
 
-	backgroundCtx  context.Context // context for probing the new process and sending it state updates
+	backgroundCtx  context.Context // context for probing the new process
 	stopBackground func()
 	upgradeMarkers []io.Closer // they make control socket clients wait during the upgrade
 
@@ -257,10 +255,7 @@ func (p *NewProcess) handOverResources() error {
 			p.upgradeMarkers = append(p.upgradeMarkers, marker)
 		}
 	}
-	if !p.remoteHello.Steers && p.opts.EndSteering != nil {
-		p.opts.EndSteering()
-	}
-	p.opts.Node.ReleaseResources(p.remoteHello.supportsReplication())
+	p.opts.Node.ReleaseResources()
 	changesErr := p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges)
 	historyErr := p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)
 	lookupsErr := p.sendStream(msgLookupResults, p.opts.Node.WriteLookupResults)
@@ -340,15 +335,7 @@ func (p *NewProcess) handOverClients() error {
 			return err
 		}
 	}
-	if err := p.conn.send(msgStartAccepting, nil); err != nil || p.remoteHello.supportsReplication() {
-		return err
-	}
-	// The new process is too old to replicate state to this one, so drain the remaining clients immediately.
-	p.setDrained(true)
-	go p.opts.Tasks.Do("upgrade", func() {
-		_ = b.ForwardStickySessions(p.backgroundCtx, messageWriter{p.conn, msgBalancerState}) // an error means that the new process has exited
-	})
-	return nil
+	return p.conn.send(msgStartAccepting, nil)
 }
 
 func (p *NewProcess) setDrained(on bool) {

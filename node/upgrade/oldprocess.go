@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"sync"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
@@ -29,8 +28,7 @@ type OldProcess struct {
 	remoteHello         helloBody
 	messages            chan HandoverMessage // set by NotifyServing; closed when the connection breaks
 	rollbackWindowEnded bool                 // the old process has completed the upgrade or exited, so it cannot roll back
-	replicaConnQueue    *replica.ConnQueue   // nil if the old process runs a weir version without state replication
-	balancerStatePipe   *io.PipeWriter       // passes msgBalancerState bodies to the balancer; may be nil
+	replicaConnQueue    *replica.ConnQueue   // nil if the old process has exited before it sent the queue
 }
 
 // ConnectToOldProcess greets the old process over the inherited handover connection f.
@@ -154,25 +152,17 @@ func (p *OldProcess) TakeOver(b *lb.Balancer, r *replica.Replicator, log *errorl
 	return in, nil
 }
 
-// receiveState loads the old process's balancer state into b, through a pipe that stays open for later updates; see
-// NotifyServing.
+// receiveState loads the old process's balancer state into b.
 func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (in InheritedClients, err error) {
 	r, w := io.Pipe()
-	p.balancerStatePipe = w
 	loaded := make(chan struct{})
 	go func() {
-		markLoaded := sync.OnceFunc(func() { close(loaded) })
-		for {
-			err := p.Tasks.Run("upgrade", func() error { return b.LoadUpgradeState(r) })
-			if err != nil && !errors.Is(err, io.EOF) {
-				log.Logf(errorlog.Alert, 0, "upgrade: failed to load some runtime state (server health, sessions, rate limits) from the old process: %s", err)
-			}
-			markLoaded()
-			if err != nil {
-				_, _ = io.Copy(io.Discard, r) // discard the rest of the stream, which cannot be parsed
-				return
-			}
+		defer close(loaded)
+		err := p.Tasks.Run("upgrade", func() error { return b.LoadUpgradeState(r) })
+		if err != nil && !errors.Is(err, io.EOF) {
+			log.Logf(errorlog.Alert, 0, "upgrade: failed to load some runtime state (server health, sessions, rate limits) from the old process: %s", err)
 		}
+		_, _ = io.Copy(io.Discard, r) // after an error, the rest of the stream cannot be parsed
 	}()
 	err = p.receiveUntil(msgStartAccepting, func(m *HandoverMessage) (err error) {
 		switch m.kind {
@@ -190,9 +180,7 @@ func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (in Inhe
 		}
 		return err
 	})
-	if p.rollbackWindowEnded || err != nil {
-		_ = w.Close() // closing a pipe never fails
-	}
+	_ = w.Close() // closing a pipe never fails
 	<-loaded
 	return in, err
 }
@@ -204,17 +192,10 @@ func (p *OldProcess) NotifyServing(stop <-chan struct{}) {
 	go func(messages chan<- HandoverMessage) {
 		defer close(messages)
 		defer p.Tasks.Recover("upgrade")
-		if p.balancerStatePipe != nil {
-			defer p.balancerStatePipe.Close()
-		}
 		for {
 			m, err := p.conn.receive()
 			if err != nil {
 				return
-			}
-			if m.kind == msgBalancerState && p.balancerStatePipe != nil {
-				_, _ = p.balancerStatePipe.Write(m.body) // cannot fail: the reader never closes the pipe
-				continue
 			}
 			select {
 			case messages <- m:
@@ -266,8 +247,8 @@ func (p *OldProcess) CanRollBack() bool { return p != nil && !p.rollbackWindowEn
 
 // RollBack rolls the upgrade back: the old process, which is on standby, resumes accepting clients. RollBack first
 // calls release to give up the exclusive resources, as Node.ReleaseResources does.
-func (p *OldProcess) RollBack(release func(replicated bool)) {
-	release(p.replicaConnQueue != nil)
+func (p *OldProcess) RollBack(release func()) {
+	release()
 	p.sendIfRollbackPossible(msgRollback)
 	p.rollbackWindowEnded = true
 }

@@ -17,9 +17,6 @@ import (
 // protocolVersion is the protocol version. Processes with different versions interoperate by ignoring what they do not know.
 const protocolVersion = 2
 
-// minProtocolForReplication is the first version whose processes replicate state over a [replica.ConnQueue].
-const minProtocolForReplication = 2
-
 // messageKind is the type of a message. Receivers ignore unknown kinds.
 type messageKind uint32
 
@@ -61,12 +58,10 @@ type helloBody struct {
 	Protocol int    `json:"line"`
 	Version  string `json:"version"`
 	PID      int    `json:"pid"`
-	Steers   bool   `json:"steers,omitempty"` // the sender can take over the passing on of packets
-}
 
-// supportsReplication reports whether the sender's weir version can replicate cluster state between the old and the new
-// process.
-func (g helloBody) supportsReplication() bool { return g.Protocol >= minProtocolForReplication }
+	// COMPAT(0.3.0): without Steers, an old process of 0.3.0 closes the connections that other nodes pass on to it.
+	Steers bool `json:"steers,omitempty"`
+}
 
 const (
 	// maxBodySize is the maximum size of a message body, in bytes.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/control"
 )
 
 const (
@@ -29,17 +28,9 @@ func (p *NewProcess) startRollbackWindow() {
 		p.commitUpgrade()
 		return
 	}
-	probe := p.opts.Replication.Ping
-	if !p.remoteHello.supportsReplication() {
-		client := &control.Client{SocketPath: p.opts.ControlSockets[0]}
-		probe = func(context.Context) error {
-			if !client.IsResponsive(probeTimeout) {
-				return context.DeadlineExceeded
-			}
-			return nil
-		}
+	monitor := func() error {
+		return monitorNewProcess(p.backgroundCtx, p.opts.Replication.Ping, p.opts.RollbackWindow)
 	}
-	monitor := func() error { return monitorNewProcess(p.backgroundCtx, probe, p.opts.RollbackWindow) }
 	go func() { p.healthCheckResult <- p.opts.Tasks.Run("upgrade", monitor) }()
 }
 

@@ -2,15 +2,12 @@ package reload
 
 import (
 	"bytes"
-	"context"
 	"encoding/gob"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -121,35 +118,9 @@ func TestStateSurvivesUpgrade(t *testing.T) {
 	if n := b.ProcessStats().ServerZones["site"].Counts(); n.Statuses[410] != 1 || b.ProcessStats().Requests < a.ProcessStats().Requests {
 		t.Errorf("%d requests; in the zone %v", b.ProcessStats().Requests, n.Statuses)
 	}
-	checkSessionForwarding(t, a, b)
 	if !fixture.Resumes(t, a.Addr(fixture.TLSAddr), b.Addr(fixture.TLSAddr)) {
 		t.Error("TLS sessions are not resumed")
 	}
-}
-
-// checkSessionForwarding checks that sessions learned after the handover also reach the new process.
-func checkSessionForwarding(t *testing.T, from, to *lbtest.Balancer) {
-	t.Helper()
-	near, far := net.Pipe()
-	ctx, end := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	defer all.Wait()
-	defer far.Close()
-	defer end()
-	all.Go(func() { _ = from.ForwardStickySessions(ctx, near) })
-	all.Go(func() {
-		for to.LoadUpgradeState(far) == nil {
-		}
-	})
-	lbtest.Await(t, func() bool {
-		home := from.Get(fixture.Addr, "/login/late").Body
-		for range 4 {
-			if to.Dial(fixture.Addr).Do("GET / HTTP/1.1\nHost: a\nCookie: sid=late").Body != home {
-				return false
-			}
-		}
-		return true
-	}, func() string { return "a session that was learned later is not known" })
 }
 
 // TestLoadStateFromOtherVersions checks that the first format version is read, without reading past its end, and that

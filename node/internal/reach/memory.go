@@ -54,7 +54,6 @@ func (t *Tracker) saveReached() {
 type Handover struct {
 	Missed map[config.UpstreamKey]string `json:"missed"` // the causes
 
-	// 32f110e6 omits the usage.
 	Usage map[config.UpstreamKey]usage `json:"usage,omitempty"`
 	Total usage                        `json:"total_usage,omitzero"`
 }

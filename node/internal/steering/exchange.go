@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/transport"
 )
 
 // rpcOffers takes the nodeOffers of the caller, and returns those of the callee once its kernel follows them.
@@ -136,9 +135,8 @@ func (s *Service) callPeers(members []gossip.Member) {
 }
 
 func (p *peer) callInterval() time.Duration {
-	hasFailed := p.err != nil && !transport.IsUnsupported(p.err)
 	switch {
-	case hasFailed || slices.ContainsFunc(p.offers.Offers, func(o offer) bool { return o.Serves }):
+	case p.err != nil || slices.ContainsFunc(p.offers.Offers, func(o offer) bool { return o.Serves }):
 		return serverInterval
 	case len(p.offers.Offers) > 0:
 		return refreshInterval

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/netif"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -30,11 +29,7 @@ type handedOverAddress struct {
 
 // Handover implements admin.HandoverSource.
 func (s *Service) Handover() admin.Handover {
-	committed := func() {
-		s.locked(func() { s.mayRollBack = false })
-		s.wakeLoop()
-	}
-	return admin.Handover{Kind: handoverKind, Save: s.save, Load: s.load, Committed: committed}
+	return admin.Handover{Kind: handoverKind, Save: s.save, Load: s.load}
 }
 
 func (s *Service) save(w io.Writer) error {
@@ -59,7 +54,6 @@ func (s *Service) load(text []byte) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mayRollBack = false
 	s.limit = state.Limit
 	for id, offers := range state.Peers {
 		s.peer(id).receive(offers)
@@ -104,24 +98,4 @@ func (s *Service) HandOver() (err error) {
 	steerer := s.steerer
 	s.steerer = nil
 	return errors.Join(err, steerer.Detach())
-}
-
-// End stops the feature and removes all plans, before an upgrade to a version that cannot take the plans over. s may be nil.
-func (s *Service) End() error {
-	if s == nil {
-		return nil
-	}
-	s.Withdraw()
-	s.locked(func() {
-		for _, a := range s.addresses {
-			if a.plan.OnLoopback {
-				s.logf(errorlog.Warn, a, "closing the connections that other nodes pass on: the new binary is of an older version")
-			}
-			a.endKeeping()
-			a.serves = false
-			a.joinedAt = time.Time{}
-			s.removePlan(a)
-		}
-	})
-	return s.Close()
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -148,8 +147,6 @@ func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason str
 		return false, m.err.Error()
 	case m.kept == nil || s.ctx == nil:
 		return false, "this node has stopped passing on packets"
-	case hasCalled && transport.IsUnsupported(p.err):
-		return false, fmt.Sprintf("node %s runs an older version", p.name)
 	case hasCalled && p.err != nil && !p.hasTimedOut:
 		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
 	case hasResponded && m.checkOffer(&theirs) != "":

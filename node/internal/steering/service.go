@@ -74,18 +74,16 @@ type Service struct {
 	isPrepared atomic.Bool // see IsPrepared
 	calls      sync.WaitGroup
 
-	mu         task.SlowMutex  // held during calls of the Steerer
-	ctx        context.Context // nil unless the loop is running
-	beganAt    time.Time       // of the loop
-	steerer    netif.Steerer   // nil until it is needed
-	addresses  []*address      // the list does not change
-	peers      map[string]*peer
-	own        nodeOffers
-	limit      keepLimit
-	census     census
-	isStopping bool
-	// mayRollBack is set while an upgrade may return to a version that would take an address on the loopback interface for its own.
-	mayRollBack bool
+	mu          task.SlowMutex  // held during calls of the Steerer
+	ctx         context.Context // nil unless the loop is running
+	beganAt     time.Time       // of the loop
+	steerer     netif.Steerer   // nil until it is needed
+	addresses   []*address      // the list does not change
+	peers       map[string]*peer
+	own         nodeOffers
+	limit       keepLimit
+	census      census
+	isStopping  bool
 	sourceAddrs sourceAddrs
 	promptedAt  time.Time // when the present promptInterval began
 	promptsLeft int
@@ -100,16 +98,15 @@ type heldAddrs struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env, o Options) *Service {
 	s := &Service{
-		opts:        o,
-		env:         env,
-		cluster:     env.Cluster,
-		balancer:    env.Balancer,
-		kernel:      vip.KernelOf(env.Host),
-		wake:        make(chan struct{}, 1),
-		addresses:   addressesOf(o.Config),
-		peers:       map[string]*peer{},
-		own:         nodeOffers{Process: rand.Uint64()},
-		mayRollBack: o.IsUpgrade,
+		opts:      o,
+		env:       env,
+		cluster:   env.Cluster,
+		balancer:  env.Balancer,
+		kernel:    vip.KernelOf(env.Host),
+		wake:      make(chan struct{}, 1),
+		addresses: addressesOf(o.Config),
+		peers:     map[string]*peer{},
+		own:       nodeOffers{Process: rand.Uint64()},
 	}
 	s.held.Store(&heldAddrs{})
 	s.config.Store(o.Config)
@@ -264,11 +261,8 @@ func (s *Service) obstacle(a *address) string {
 	if cfg := s.config.Load(); cfg != s.sourceAddrs.config {
 		s.sourceAddrs = sourceAddrs{config: cfg, addrs: configblocks.SourceAddrs(cfg)}
 	}
-	switch {
-	case s.sourceAddrs.addrs[a.addr]:
+	if s.sourceAddrs.addrs[a.addr] {
 		return `"proxy_bind" uses the address, and the responses of upstream servers would not reach this node`
-	case s.mayRollBack && !a.isRouted:
-		return "the upgrade from an older version is not complete"
 	}
 	return ""
 }

@@ -96,7 +96,7 @@ func (s *Service) distributionProblem(a *address) string {
 		return ""
 	case a.err != nil && time.Since(a.failing.Since()) > renewInterval:
 		return a.err.Error()
-	case !s.mayRollBack && s.obstacle(a) != "":
+	case s.obstacle(a) != "":
 		return s.obstacle(a)
 	case a.linkAt.IsZero():
 		return ""
