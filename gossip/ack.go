@@ -14,7 +14,7 @@ type pingAckPayload struct {
 	versionVectorHash uint64 // hash of the version vector of all live members
 	appliedIndex      uint64
 	clientConns       uint16
-	metaHash          uint64 // see hashMeta; 0 from an older version
+	metaHash          uint64 // see hashMeta
 }
 
 const pingAckFormatVersion = 1
@@ -36,9 +36,7 @@ func decodeAck(b []byte) (pingAckPayload, error) {
 	}
 	d := pingAckPayload{versionVectorHash: r.uint64(), bootCount: r.uvarint(), appliedIndex: r.uvarint()}
 	load := r.uvarint()
-	if r.hasMore() {
-		d.metaHash = r.uint64()
-	}
+	d.metaHash = r.uint64()
 	if r.failed || load > math.MaxUint16 {
 		return pingAckPayload{}, errMalformed
 	}

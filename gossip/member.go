@@ -22,16 +22,15 @@ type NodeMeta struct {
 	Draining   bool // the node is draining: it is finishing its active requests
 	Restarting bool // the node is stopping and will be back immediately
 	Refused    bool // the node is excluded from Raft until an operator intervenes
-	// Impairments holds four bits for the capabilities that the node lacks; see package node/capability. Older binaries send none.
+	// Impairments holds four bits for the capabilities that the node lacks; see package node/capability.
 	Impairments uint8
-	// Addresses is the node's virtual IP status, encoded by package node/vip in at most 255 bytes. Older binaries
-	// leave it empty.
+	// Addresses is the node's virtual IP status, encoded by package node/vip in at most 255 bytes.
 	Addresses string
 	// HasBGPSession means that the node has a session with a router, so that it attracts clients whenever it is ready.
 	HasBGPSession bool
 	// KeepsServing means that a node that is Restarting has clients although it leaves, as during an upgrade.
 	KeepsServing bool
-	// Faults holds what keeps the node from serving clients; see package node/capability. Older binaries send none.
+	// Faults holds what keeps the node from serving clients; see package node/capability.
 	Faults uint8
 	// SharesLoadSince is when the node's process began to share its load, in Unix milliseconds, or 0.
 	SharesLoadSince uint64

@@ -86,7 +86,7 @@ func TestDecodeMetaRejectsOversizedInput(t *testing.T) {
 	}
 }
 
-// The flag for BGP follows the addresses, so that older binaries take it for trailing bytes.
+// The flag for BGP follows the addresses, even if there are none.
 func TestMetaWithBGPSession(t *testing.T) {
 	t.Parallel()
 	for addresses, tail := range map[string]string{"": "\x00\x01", "held": "\x01"} {

@@ -21,7 +21,7 @@ func hashMeta(encoded []byte) uint64 {
 
 // repairMemberMeta exchanges member lists with a member whose ack shows other metadata than known, unless an update arrives first.
 func (g *Gossip) repairMemberMeta(id nodeID, known []byte, ack pingAckPayload) {
-	if ack.metaHash == 0 || ack.metaHash == hashMeta(known) {
+	if ack.metaHash == hashMeta(known) {
 		return
 	}
 	before, _ := g.members.find(id)

@@ -55,15 +55,6 @@ func TestDroppedMetaUpdateIsRepeated(t *testing.T) {
 	})
 }
 
-func TestAckOfOlderVersionHasNoMetaHash(t *testing.T) {
-	t.Parallel()
-	want := pingAckPayload{bootCount: 2, versionVectorHash: 3, appliedIndex: 4, clientConns: 5}
-	encoded := want.encode()
-	if got, err := decodeAck(encoded[:len(encoded)-8]); err != nil || got != want {
-		t.Errorf("got %+v, %v; want %+v", got, err, want)
-	}
-}
-
 func TestDeliveredMetaUpdateCausesNoRepair(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 3, func(s *simulation) {

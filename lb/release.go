@@ -119,23 +119,18 @@ func (s *canaryReleaseSet) active() map[canary.Plan]*canary.Split {
 func (s *canaryReleaseSet) stateCodec() upgradeStateCodec {
 	type savedRelease struct {
 		Plan    canary.Plan
-		Samples [2]canary.CompactSample
-		Classes []canary.ClassCounts // nil from an older version
+		Classes []canary.ClassCounts
 	}
 	byID := map[string]*canary.Split{}
 	for p, split := range s.active() {
 		byID[p.ID] = split
 	}
 	save := func(split *canary.Split) savedRelease {
-		return savedRelease{Plan: split.Plan, Samples: split.Save(), Classes: split.Classes()}
+		return savedRelease{Plan: split.Plan, Classes: split.Classes()}
 	}
 	return newSingleValueStateCodec("release", byID, save, func(split *canary.Split, v savedRelease) {
-		switch {
-		case v.Plan != split.Plan:
-		case v.Classes != nil:
+		if v.Plan == split.Plan {
 			split.LoadClasses(v.Classes)
-		default:
-			split.Load(&v.Samples)
 		}
 	})
 }

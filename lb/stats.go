@@ -172,7 +172,7 @@ type StatsUpdate struct {
 	Series []stats.Sample
 	Top    []stats.ExportedTopEntry
 	Traces []*Traced
-	// TraceSamples holds the traces that are no failures.
+	// TraceSamples holds the result of Balancer.TraceSamples.
 	TraceSamples []*Traced `json:",omitempty"`
 }
 

@@ -62,8 +62,8 @@ func (o *Options) findRunningInstancePaths() *config.Config {
 		dirs = append(dirs, config.DefaultStateDir)
 	}
 	named := candidateConfigs(pids, dirs)
-	// Use a pid file named in the configuration even if no control socket responds: the process may be an older
-	// version, hang, or have no control socket.
+	// Use a pid file named in the configuration even if no control socket responds: the process may hang,
+	// or have no control socket.
 	guess := &config.Config{File: o.ConfigFile, Main: config.Main{PID: o.defaultPaths.pidFile}}
 	found := false
 	hasPID := func(name string) bool {

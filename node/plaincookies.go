@@ -23,10 +23,9 @@ type plainCookies struct {
 	setAccepted func(until map[config.UpstreamKey]time.Time, issue bool)
 	setFounded  func(time.Time)
 
-	mu           sync.Mutex
-	uncommitted  map[config.UpstreamKey]time.Time // what this node has yet to add to the document
-	cannotCommit bool                             // a node is too old for documents, so it will never accept the cookies
-	mayFound     bool                             // this replica of an Ingress controller has yet to find out whether its cluster is new, and to store that
+	mu          sync.Mutex
+	uncommitted map[config.UpstreamKey]time.Time // what this node has yet to add to the document
+	mayFound    bool                             // this Ingress replica has yet to find out and store whether its cluster is new
 }
 
 // plainCookiesCluster is the part of cluster.Cluster that plainCookies uses.
@@ -80,7 +79,7 @@ func (c *plainCookies) StateLoaded() {
 	until := map[config.UpstreamKey]time.Time{}
 	maps.Copy(until, stored.Until)
 	maps.Copy(until, c.uncommitted)
-	c.setAccepted(until, len(c.uncommitted) > 0 && !c.cannotCommit)
+	c.setAccepted(until, len(c.uncommitted) > 0)
 	if stored.FoundedAt.IsZero() {
 		stored.FoundedAt = c.foundingTime()
 	}
@@ -152,12 +151,11 @@ func (c *plainCookies) commit(ctx context.Context) bool {
 		}
 		return nil, nil
 	})
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if err != nil {
-		c.cannotCommit = c.cluster.Store().CheckNodeVersions() != nil
 		return false
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.uncommitted = nil
 	c.mayFound = false
 	return true

@@ -121,8 +121,7 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 	return nil
 }
 
-// tryControlSocket sends reload or reopen through the control socket. handled is false if no weir, or an older version,
-// is listening.
+// tryControlSocket sends reload or reopen through the control socket. handled is false if no weir is listening.
 func (o *Options) tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (result error, handled bool) {
 	client := controlClient(o.Host, cfg)
 	reload := func(ctx context.Context) error {
@@ -146,8 +145,7 @@ func (o *Options) tryControlSocket(cfg *config.Config, name string, logger *node
 	if context.Cause(ctx) == control.ErrUnresponsive {
 		return unresponsiveError(cfg, name), true
 	}
-	failure, answered := errors.AsType[*admin.Error](err)
-	if err != nil && (!answered || failure.Code == admin.NotFound) {
+	if _, answered := errors.AsType[*admin.Error](err); err != nil && !answered {
 		return nil, false
 	}
 	return err, true

@@ -11,6 +11,7 @@
 //	cdncachecontrol.go  CDN-Cache-Control parsing
 //	freshness.go        cacheability and freshness lifetime
 //	usability.go        whether a stored response may be served
+//	migrate.go          the entries of earlier releases
 //	vary.go             variant selection by Vary
 //	lock.go             cache lock: one fetch per key while other requests wait
 //	fetch.go            fetching a response and storing it as it streams

@@ -21,7 +21,7 @@ const (
 	flagPartialContent                        // the entry is a 206 response and is served unchanged
 	flagHeadOnly                              // the entry is a response to HEAD and has no body
 	flagStoredByNginx                         // nginx would store the response too
-	flagNotStoredByNginx                      // nginx would not; an entry of an older release has neither flag
+	flagNotStoredByNginx                      // nginx would not; see migratedFlags
 	flagAmbiguousValidator                    // see mayConfuseUsers
 	flagPublic                                // public or s-maxage: the response is not for one user only
 )

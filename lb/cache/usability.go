@@ -67,10 +67,7 @@ func (p *cachePolicy) mustRevalidate(m *store.Meta) bool {
 // needsExplicitPermission reports whether nginx would not have stored a response, such as one with max-age=0. Configurations rely on
 // that to keep users' responses apart, so it is served without revalidation only for as long as its own headers allow.
 func needsExplicitPermission(m *store.Meta) bool {
-	if m.Flags&(flagStoredByNginx|flagNotStoredByNginx) == 0 {
-		return m.FreshUntil+m.Age <= m.StoredAt // its lifetime is 0
-	}
-	return m.Flags&flagNotStoredByNginx != 0
+	return migratedFlags(m)&flagNotStoredByNginx != 0
 }
 
 // mayShareFetch reports whether a response that one request is still fetching may be served to those that wait for it.

@@ -106,7 +106,7 @@ func (s *Split) Classes() (list []ClassCounts) {
 	return list
 }
 
-// LoadClasses adds the result of Classes in the other process of a binary upgrade. It is used instead of Load.
+// LoadClasses adds the result of Classes in the other process of a binary upgrade.
 func (s *Split) LoadClasses(list []ClassCounts) {
 	for _, saved := range list {
 		c := s.classes.find(saved.Class)

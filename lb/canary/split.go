@@ -78,19 +78,6 @@ func (s *Split) Samples() (both [2]Sample) {
 	return both
 }
 
-// Save returns the stable and canary counts for the other process of a binary upgrade.
-func (s *Split) Save() [2]CompactSample {
-	both := s.Samples()
-	return [2]CompactSample{both[Stable].Compact(), both[Canary].Compact()}
-}
-
-// Load adds the result of Save in the other process of a binary upgrade.
-func (s *Split) Load(both *[2]CompactSample) {
-	for side := range both {
-		s.Counters(Side(side)).add(both[side].Expand())
-	}
-}
-
 // Counters is a Sample that requests update concurrently. A successful one costs one atomic addition.
 type Counters struct {
 	errors   atomic.Uint64
@@ -108,7 +95,7 @@ func (c *Counters) sample() Sample {
 
 func (c *Counters) encode() EncodedSample {
 	s := c.sample()
-	return EncodedSample{Errors: s.Errors, Rejected: s.Rejected, Histogram: s.Latency.Encode()}
+	return s.encode()
 }
 
 func (c *Counters) add(s Sample) {

@@ -114,7 +114,6 @@ func TestDrainResponseIsNotReadiness(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 		}
-		// Older nodes know only the status.
 		if r := c.nodes[0].checker.findPeer(upstream.PeerID{Upstream: "u", Server: firstServer, Addr: firstServer}).lastSentReport; r.Status != StatusUp {
 			t.Errorf("%+v", r)
 		}

@@ -26,7 +26,7 @@ const (
 	ReasonRequireFailed  // a variable in the match block's `require` is empty or "0"
 	ReasonNotServing     // the gRPC service is not SERVING
 	ReasonRequestsFailed // proxied client requests to the peer failed, rather than a probe
-	// ReasonDraining is no failure. It accompanies StatusUp, whose reason older nodes ignore.
+	// ReasonDraining is no failure. It accompanies StatusUp.
 	ReasonDraining
 )
 

@@ -16,7 +16,7 @@ type CompactCounts struct {
 	Limited        uint64         `json:"limited,omitempty" wire:"Limited"`
 }
 
-// CompactLatency holds the latencies of CompactCounts. Older versions read and write only Buckets and SumMicros.
+// CompactLatency holds the latencies of CompactCounts. Histogram may be missing, as in the older parts of the history.
 type CompactLatency struct {
 	Buckets   CoarseBuckets `json:"buckets" wire:"Buckets"`
 	SumMicros uint64        `json:"sum_us" wire:"SumMicros"`

@@ -82,10 +82,9 @@ func TestHistogramFormat(t *testing.T) {
 	}
 }
 
-// A version that has only the coarse buckets takes over the counts in an upgrade, and hands them back.
-func TestHandoverWithOlderVersion(t *testing.T) {
+func TestCountsWithOnlyCoarseBucketsStayExact(t *testing.T) {
 	t.Parallel()
-	var older []struct {
+	var coarse []struct {
 		Key    Key
 		Counts struct {
 			Classes                        [6]uint64
@@ -112,8 +111,8 @@ func TestHandoverWithOlderVersion(t *testing.T) {
 	}
 	sent := first.collector.Export([]*Series{first}, true)
 	var returned []Sample
-	transfer(sent, &older)
-	transfer(older, &returned)
+	transfer(sent, &coarse)
+	transfer(coarse, &returned)
 	second.Import(&returned[0].Counts, true)
 	counts := maps.Collect(second.collector.ReadCounts([]*Series{second}))[second.Key]
 	got := counts.Compact()

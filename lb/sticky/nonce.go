@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// The ciphertext of a token opens only in its own upstream, and its format is fixed, because older releases read it. The nonce therefore
-// carries the backend, for all other upstreams. An older release takes it for random bytes:
+// The ciphertext of a token opens only in its own upstream, and its format is fixed, because browsers keep cookies across upgrades. The
+// nonce therefore carries the backend, for all other upstreams:
 //
 //	tweak 8 | AES-XTS( address 5 | is backup 1 bit | upstream 23 bits | name 4 | issued 4 )
 //

@@ -82,7 +82,7 @@ func (c *Cluster) SelfCapabilities() capability.Set {
 	return has
 }
 
-// MemberCapabilities returns what a gossip member can do, according to its last report. Older binaries report no impairments.
+// MemberCapabilities returns what a gossip member can do, according to its last report.
 func (c *Cluster) MemberCapabilities(m gossip.Member) capability.Set {
 	switch {
 	case m.ID == string(c.SelfID()):

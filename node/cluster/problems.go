@@ -96,8 +96,8 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 	if refused, ok := errors.AsType[*transport.RefusedError](err); ok {
 		return "rejects connections from this node: " + refused.Reason
 	}
-	if _, old := errors.AsType[*transport.HandlerError](err); old {
-		return "" // the node runs an older version without this RPC
+	if _, responded := errors.AsType[*transport.HandlerError](err); responded {
+		return ""
 	}
 	if failed, ok := errors.AsType[*transport.CallError](err); ok && failed.Busy {
 		return ""

@@ -168,7 +168,7 @@ func (s *membershipSync) publish(key uint64, value []byte) {
 	}
 }
 
-// membershipRecord returns what a node has published under a key, or nil. Older binaries publish nothing.
+// membershipRecord returns what a node has published under a key, or nil.
 func (c *Cluster) membershipRecord(id string, key uint64) []byte {
 	if g := c.Gossip(); g != nil {
 		return g.GetRecord(id, recordKindMembership, key)

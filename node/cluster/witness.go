@@ -7,7 +7,7 @@ import (
 )
 
 // A witness is a member that only votes. It never has the capabilities RunsCurrentVersion and ServesClients, so whatever selects nodes
-// by their capabilities passes it over, also in older binaries. The flag tells the rest that this is no fault.
+// by their capabilities passes it over. The flag tells the rest that this is no fault.
 
 // IsWitness reports whether this node is a witness.
 func (c *Cluster) IsWitness() bool { return c.Config() != nil && c.Config().Witness }

@@ -24,7 +24,7 @@ const (
 
 	unusedAnswerTTL = 2 * time.Minute
 	// cleanupInterval is how often the leader looks for unused items. The others do so every followerCleanupRounds intervals, because
-	// the leader may run a version that does not, or may know less about an absent node.
+	// the leader may know less about an absent node.
 	cleanupInterval       = 10 * time.Second
 	followerCleanupRounds = 6
 	// maxCleanupKeys limits the keys of one round, and thereby the size of its RPCs and commands.

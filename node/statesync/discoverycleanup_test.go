@@ -1,9 +1,6 @@
 package statesync
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -13,7 +10,6 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/registry"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/cluster"
 )
 
 // reload activates a configuration.
@@ -98,12 +94,6 @@ func TestStandaloneNodeDropsUnusedEndpoints(t *testing.T) {
 	})
 }
 
-func lackDiscoveryUse(c *cluster.Cluster) {
-	c.HandleMembersOnly(rpcDiscoveryUse, func(context.Context, []byte) ([]byte, error) {
-		return nil, errors.New("not supported by this version of weir")
-	})
-}
-
 func TestAnswerStaysWhileOneNodeMayUseIt(t *testing.T) {
 	t.Parallel()
 	testtier.Slow(t)
@@ -121,17 +111,10 @@ func TestAnswerStaysWhileOneNodeMayUseIt(t *testing.T) {
 		nodes[3].stop()
 		ns.FailAll()
 		nodes[1].expectStored(t, unusedAnswerTTL+2*cleanupInterval, "answer/app answer/other")
-		if names := nodes[1].syncer.NodesWithoutServiceAsWritten(t.Context()); names != nil {
-			t.Errorf("older nodes: %s", names)
-		}
 
-		s.beforeOpen = lackDiscoveryUse
 		nodes[3] = s.startNode(t, 3, nodes[3].conf)
 		nodes[3].awaitPeers(t, "11")
 		nodes[1].expectStored(t, (followerCleanupRounds+1)*cleanupInterval, "answer/app answer/other")
-		if names := nodes[1].syncer.NodesWithoutServiceAsWritten(t.Context()); fmt.Sprint(names) != "[n3]" {
-			t.Errorf("older nodes: %s", names)
-		}
 		s.reload(t, nodes[3], s.conf(3, 3, resolver+static))
 		eventually(t, "only the answer that n2 uses", func() bool { return nodes[1].storedKinds() == "answer/other" })
 	})

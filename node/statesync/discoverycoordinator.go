@@ -1,7 +1,6 @@
 package statesync
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -246,14 +245,16 @@ type lookupResult struct {
 	// Endpoints replaces Records for Consul and Kubernetes. It is compressed, because their lists may otherwise exceed
 	// the RPC size limit.
 	Endpoints []byte `json:"endpoints,omitempty"`
-	// AgeMS is the age of a DNS result in milliseconds, rounded up and at least 1. Older versions omit it.
+	// AgeMS is the age of a DNS result in milliseconds, rounded up.
+	//
+	// COMPAT(0.3.0): it is at least 1, because 0.3.0 takes 0 for an unknown age.
 	AgeMS      int64                    `json:"age_ms,omitempty"`
 	Unanswered []discovery.AddressQuery `json:"unanswered,omitempty"`
 }
 
 // vote returns the vote of a node that was asked for its result at the given time.
 func (r *lookupResult) vote(node string, askedAt time.Time) vote {
-	age := cmp.Or(time.Duration(r.AgeMS)*time.Millisecond, assumedResultAge)
+	age := time.Duration(r.AgeMS) * time.Millisecond
 	return vote{node: node, servers: newServerSet(r.Records), unanswered: r.Unanswered, queriedAt: askedAt.Add(-age)}
 }
 

@@ -247,9 +247,6 @@ func (r *votingRound) collectVotes(ctx context.Context, request lookupRequest, o
 			b.hasPending = true
 		case remote.Failing, remote.Unconfigured:
 		case remote.Known:
-			if remote.AgeMS == 0 { // an older version does not say which of its lookups fail; probably the same as here
-				remote.Unanswered = own.unanswered
-			}
 			b.votes = append(b.votes, remote.vote(node, askedAt))
 		default:
 			b.hasPending = true

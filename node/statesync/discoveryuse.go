@@ -13,7 +13,6 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -128,22 +127,6 @@ func (f *Syncer) askForUse(ctx context.Context, ids, keys []string) []cluster.Re
 	})
 }
 
-// NodesWithoutServiceAsWritten returns the names of the live nodes whose version finds no servers for "service=.", and would remove
-// those that the others find. Those are the versions without rpcDiscoveryUse.
-func (f *Syncer) NodesWithoutServiceAsWritten(ctx context.Context) (names []string) {
-	if !f.isClustered() {
-		return nil
-	}
-	ids := f.cluster.OtherServingNodes()
-	for i, response := range f.askForUse(ctx, ids, nil) {
-		if transport.IsUnknownMethod(response.Err) {
-			names = append(names, f.cluster.NodeName(ids[i]))
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // useSurvey finds out which keys the other nodes use. Only runDiscoveryCleanup uses it.
 type useSurvey struct {
 	*Syncer
@@ -174,9 +157,8 @@ func (s *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool)
 		isIncomplete = isIncomplete || (time.Since(since) < maxAbsence && !s.hasSameConfig(id))
 	}
 	ids := slices.DeleteFunc(s.aliveNodeIDs(), func(id string) bool { return id == s.selfID })
-	for i, response := range s.askForUse(ctx, ids, slices.Collect(maps.Keys(candidates))) {
-		isLikeThisNode := transport.IsUnknownMethod(response.Err) && s.hasSameConfig(ids[i])
-		if response.Err != nil && !isLikeThisNode {
+	for _, response := range s.askForUse(ctx, ids, slices.Collect(maps.Keys(candidates))) {
+		if response.Err != nil {
 			return nil
 		}
 		isIncomplete = isIncomplete || response.Value.IsIncomplete

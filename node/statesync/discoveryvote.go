@@ -23,8 +23,6 @@ const (
 	// pendingVoteTimeout is how long an addition waits for a node that has no result yet, or for the confirmation of a removal that goes
 	// with it. A removal waits indefinitely.
 	pendingVoteTimeout = 3 * time.Second
-	// assumedResultAge is the age of a DNS result from a node that does not report it. The node repeats its lookup within a second if asked.
-	assumedResultAge = 1500 * time.Millisecond
 	// registryResultAge is how far a result from Consul or Kubernetes may lag behind. It is considered only if no server would remain.
 	registryResultAge = 500 * time.Millisecond
 	// flappingRemovalDelay is how long a server must be missing from a flapping DNS answer. Such answers are often random subsets,

@@ -33,7 +33,7 @@ type voteFixture struct {
 	coordinators []*discoveryCoordinator
 	results      []string // of each voter: digits, "failing", "unreachable", "pending" or "unconfigured"
 	isFlapping   bool
-	isOld        bool // the other nodes do not report the age of their results
+	resultAge    time.Duration // of the other nodes' results
 }
 
 func newVoteFixture(t *testing.T, q state.DNSQuery, committed string, results []string) *voteFixture {
@@ -74,9 +74,7 @@ func (f *voteFixture) respond(result string) ([]byte, error) {
 	}
 	records := digitRecords(f.query, result)
 	response := lookupResult{Known: true, Records: records, Endpoints: encodeEndpoints(records)}
-	if !f.isOld {
-		response.AgeMS = 1
-	}
+	response.AgeMS = f.resultAge.Milliseconds() + 1
 	return json.Marshal(response)
 }
 
@@ -188,7 +186,7 @@ func TestBriefAgreementRemovesNoServers(t *testing.T) {
 	for q, lag := range map[state.DNSQuery]time.Duration{appQuery(): time.Second, serviceQuery("web"): 400 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newVoteFixture(t, q, "12", []string{"3", "3", "12"})
-			f.isOld = true
+			f.resultAge = 1500 * time.Millisecond
 			got := f.run(lag)
 			f.results[1] = "12"
 			got += " " + f.run(5*time.Second)

@@ -17,6 +17,7 @@ import (
 )
 
 // recordKindConfigHash is the gossip record, with key 0, in which each node publishes the hash of its configuration.
+// The kind gossip.MinCustomRecordKind is retired and must not be reused.
 const recordKindConfigHash = gossip.MinCustomRecordKind + 2
 
 // rpcDirectiveHashes is the RPC method that returns a node's configFingerprint.
@@ -35,11 +36,10 @@ type configDrift struct {
 	acceptsOtherSites  bool      // see Syncer.AcceptOtherSites
 }
 
-// publishedHash is the latest configuration hash that a node has published. Either value or legacyHash is set.
+// publishedHash is the latest configuration hash that a node has published.
 type publishedHash struct {
-	bootCount  uint64
-	value      []byte // of the recordKindConfigHash record
-	legacyHash string // in the form of ConfigHash; see legacydrift.go
+	bootCount uint64
+	value     []byte // of the recordKindConfigHash record
 }
 
 // isComparable reports whether the node computes its hash as this node does.
@@ -57,7 +57,6 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	record := own.gossipRecordValue()
 	f.setLocalFingerprint(own, record, cfg.Shared != nil && cfg.Own == nil)
 	f.putGossipRecord(recordKindConfigHash, 0, record)
-	f.putGossipRecord(recordKindLegacyConfigHash, 0, []byte(legacyHashZeros))
 }
 
 func (f *Syncer) setLocalFingerprint(own configFingerprint, record []byte, awaitsFirstVersion bool) {
@@ -129,18 +128,10 @@ func (f *Syncer) onGossipRecords(list []gossip.Record) {
 // storeRecord stores r if it is a configuration hash, and reports whether it did. It ignores a record of a node's previous
 // process, which may have run another version.
 func (d *configDrift) storeRecord(r gossip.Record) bool {
-	published := publishedHash{bootCount: r.BootCount}
-	switch {
-	case r.BootCount < d.publishedByNode[r.OriginNode].bootCount:
-		return false
-	case r.Kind == recordKindConfigHash && len(r.Value) > 0:
-		published.value = bytes.Clone(r.Value)
-	case legacyHashIn(r) != "":
-		published.legacyHash = legacyHashIn(r)
-	default:
+	if r.Kind != recordKindConfigHash || len(r.Value) == 0 || r.BootCount < d.publishedByNode[r.OriginNode].bootCount {
 		return false
 	}
-	d.publishedByNode[r.OriginNode] = published
+	d.publishedByNode[r.OriginNode] = publishedHash{bootCount: r.BootCount, value: bytes.Clone(r.Value)}
 	return true
 }
 

@@ -73,32 +73,26 @@ func TestSharedConfigurationsDoNotDrift(t *testing.T) {
 	}
 }
 
-// A node is upgraded, rolled back, and upgraded to a version with other rules. Records of its previous process arrive late.
+// A node is upgraded to a version with other rules, and rolled back. Records of its previous process arrive late.
 func TestOnlyHashesOfSameVersionAreCompared(t *testing.T) {
 	t.Parallel()
 	f := New(nil, nil)
-	legacy := []byte("\x01\x02\x03\x04\x05\x06\x07\x08 cluster")
-	const legacyHash = "0102030405060708"
 	own := f.ConfigHash()
 	for i, step := range []struct {
-		boot        uint64
-		kind        uint8
-		value       []byte
-		sent, shown string // the hash that the node is told, and the one that is shown for it
+		boot    uint64
+		version byte
+		want    string // the hash that is shown for the node
 	}{
-		{1, recordKindLegacyConfigHash, legacy, legacyHash, own},
-		{2, recordKindConfigHash, []byte{config.FingerprintVersion, 1}, own, "reported"},
-		{2, recordKindLegacyConfigHash, []byte(legacyHashZeros), own, "reported"},
-		{1, recordKindLegacyConfigHash, legacy, own, "reported"},
-		{3, recordKindLegacyConfigHash, legacy, legacyHash, own},
-		{2, recordKindConfigHash, []byte{config.FingerprintVersion, 2}, legacyHash, own},
-		{4, recordKindConfigHash, []byte{config.FingerprintVersion + 1, 1}, own, own},
+		{1, config.FingerprintVersion, "reported"},
+		{2, config.FingerprintVersion + 1, own},
+		{1, config.FingerprintVersion, own},
+		{3, config.FingerprintVersion, "reported"},
+		{2, config.FingerprintVersion + 1, "reported"},
 	} {
-		f.configDrift.storeRecord(gossip.Record{OriginNode: "n2", BootCount: step.boot, Kind: step.kind, Value: step.value})
-		sent := f.ConfigHashFor("n2")
-		shown := f.ComparableConfigHash("n2", "reported")
-		if sent != step.sent || shown != step.shown {
-			t.Errorf("step %d: sent %s and showed %s, want %s and %s", i, sent, shown, step.sent, step.shown)
+		value := []byte{step.version, 1}
+		f.configDrift.storeRecord(gossip.Record{OriginNode: "n2", BootCount: step.boot, Kind: recordKindConfigHash, Value: value})
+		if got := f.ComparableConfigHash("n2", "reported"); got != step.want {
+			t.Errorf("step %d: showed %s, want %s", i, got, step.want)
 		}
 	}
 }

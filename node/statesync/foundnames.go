@@ -128,7 +128,8 @@ func (f *Syncer) hasSkippedFoundName(watch *discoveryWatch) bool {
 	if name := f.resolver.FoundNames.Get(result.Search.Key); name != "" {
 		return slices.Contains(result.Search.Skipped, name)
 	}
-	// An older version has found the servers, or the list of domains has changed. Only the addresses tell whether the domain is the same.
+	// An earlier release has stored the servers, or the list of domains has changed.
+	// Only the addresses tell whether the domain is the same.
 	known, ok := f.inheritedRecords[dnsQueryOf(*q)]
 	if !ok {
 		known, _ = f.committedRecords(q)

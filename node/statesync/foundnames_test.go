@@ -12,7 +12,7 @@ import (
 
 func TestUpgradeKeepsNameInFailingSearchDomain(t *testing.T) {
 	t.Parallel()
-	for _, omitted := range []string{"results", "found_names"} { // either is enough; older versions send only the results
+	for _, omitted := range []string{"results", "found_names"} { // either is enough
 		simulate(t, func(t *testing.T, s *testCluster) {
 			ns := s.startNameServer(t)
 			ns.SetHost("app.staging.test", 1, subnet+"11")

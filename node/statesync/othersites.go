@@ -48,7 +48,7 @@ func (f *Syncer) hasOtherSites() bool {
 		return true
 	}
 	c := f.newConfigComparison(oldest)
-	if c.other.value == nil && c.other.legacyHash == "" {
+	if c.other.value == nil {
 		m, _ := f.cluster.Member(oldest)
 		return m.Alive || time.Since(configuredAt) < memberDiscoveryTime
 	}

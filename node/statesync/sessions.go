@@ -88,7 +88,7 @@ type stickyKeyResponse struct {
 }
 
 // sessionOwners returns those of nodes that must store the sticky session with the given key. If the three owners are in one locality, a
-// fourth one is in another. It does not replace one of them, because older binaries look only there.
+// fourth one is in another. It does not replace one of them, so nodes that know different localities still agree on three.
 func sessionOwners(key sticky.SessionKey, nodes []string, localities map[string]string) []string {
 	if len(nodes) <= maxNodesForFullReplication {
 		return nodes
@@ -241,7 +241,7 @@ func (s *sessionSync) QueryKey(ctx context.Context, id uint16) (none bool) {
 const remoteOCSPFetchTimeout = 15 * time.Second
 
 // ShareStaple gets a certificate's OCSP response from one of up to three nodes assigned to query the OCSP responder, in
-// order of preference, and passes it to accept. If they fail or run an older weir, this node calls fetch to query the
+// order of preference, and passes it to accept. If they fail, this node calls fetch to query the
 // responder itself.
 func (s *sessionSync) ShareStaple(ctx context.Context, id tlsconfig.StapleID, fetch func() error, accept func(response []byte) error) error {
 	from := health.ProberNodesForPeer(binary.BigEndian.Uint64(id[:]), append(s.otherNodeIDs(), s.selfID))

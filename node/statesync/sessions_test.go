@@ -417,7 +417,7 @@ func TestSessionOutlastsAnyLocality(t *testing.T) {
 			t.Fatalf("the owners %v are in one locality", owners)
 		}
 		if older := sessionOwners(sessionOf(n), nodes, nil); !slices.Equal(owners[:3], older) {
-			t.Fatalf("the owners are %v, but older binaries ask %v", owners, older)
+			t.Fatalf("the owners are %v, but a node without localities asks %v", owners, older)
 		}
 	}
 }

@@ -58,13 +58,13 @@ const (
 // startupSyncRequest is the body of rpcStartupSync.
 type startupSyncRequest struct {
 	Boot uint64 `json:"boot"`           // the calling node's start count (Identity.BootCount)
-	Link string `json:"link,omitempty"` // the caller's node-to-node TCP address; older versions omit it
+	Link string `json:"link,omitempty"` // the caller's node-to-node TCP address
 }
 
 // startupSyncResponse is the response to rpcStartupSync, sent after all sticky sessions have been pushed to the
 // starting node. It has no sticky cookie keys if the responder has not completed its own startup sync.
 type startupSyncResponse struct {
-	// ID is the responder's node ID. Older versions omit it.
+	// ID is the responder's node ID.
 	ID string `json:"id,omitempty"`
 	// Later asks the calling node to retry, because the responder has not admitted it yet.
 	Later bool `json:"later,omitempty"`
@@ -201,7 +201,7 @@ func (f *Syncer) awaitRaftCatchUp(summary syncRoundSummary, timeout time.Duratio
 
 // missedStartupSync reports whether the sync failed although other nodes may have state to share.
 func (f *Syncer) missedStartupSync(summary syncRoundSummary) bool {
-	if summary.anyNodeSynced || summary.anyNodeRunsOlderWeir || f.cluster.IsWitness() {
+	if summary.anyNodeSynced || f.cluster.IsWitness() {
 		return false
 	}
 	return (summary.timedOut || f.cluster.NumKnownNodes() > 1) && f.cluster.Context().Err() == nil
@@ -228,8 +228,6 @@ func (f *Syncer) retryStartupSync() {
 		summary, _ := f.runSyncRound(syncTimeout)
 		if summary.anyNodeSynced {
 			f.log.Logf(errorlog.Notice, 0, "cluster: fetched sticky sessions and cookie keys from the other nodes")
-		}
-		if summary.anyNodeSynced || summary.anyNodeRunsOlderWeir {
 			return
 		}
 	}
@@ -322,7 +320,6 @@ type nodeSyncResult struct {
 // syncRoundSummary aggregates the results of one round of startup sync requests to all other nodes.
 type syncRoundSummary struct {
 	anyNodeSynced        bool   // some node completed the sync
-	anyNodeRunsOlderWeir bool   // some node runs an older weir, which pushes sticky sessions without signaling when it is done
 	timedOut             bool   // not all nodes responded in time
 	leaderKnown          bool   // some node knows a leader
 	numSameClusterNodes  int    // responding nodes that belong to this cluster
@@ -334,7 +331,6 @@ func (s *syncRoundSummary) add(r nodeSyncResult) {
 	err := r.err
 	s.leaderKnown = s.leaderKnown || r.leaderKnown
 	s.anyNodeSynced = s.anyNodeSynced || err == nil
-	s.anyNodeRunsOlderWeir = s.anyNodeRunsOlderWeir || errors.Is(err, errSyncUnsupported)
 	if err == nil || errors.Is(err, errNotSynced) {
 		s.numSameClusterNodes++
 	}
@@ -433,9 +429,6 @@ func (f *Syncer) noNodeAliveAt(addrs []string) bool {
 // errNotSynced means that a cluster member had no state to send, or did not send it in time.
 var errNotSynced = errors.New("remote node sent no sessions or keys")
 
-// errSyncUnsupported wraps errNotSynced for a node whose weir version lacks rpcStartupSync.
-var errSyncUnsupported = fmt.Errorf("%w: its version of weir does not support the startup sync", errNotSynced)
-
 // requestSync asks the node at addr for a full sync, retrying until that node is ready. It reports whether that node
 // knows a leader.
 func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err error) {
@@ -447,10 +440,6 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 	backoff := retry.Backoff{Min: syncRetryInterval, Max: maxSyncRetryInterval, Factor: 1.25}
 	for delay := backoff.Min; ; delay = backoff.Next(delay) {
 		text, err := f.cluster.Link().Call(ctx, addr, rpcStartupSync, body)
-		if _, old := errors.AsType[*transport.HandlerError](err); old {
-			<-ctx.Done() // an older weir lacks this RPC but pushes its sticky sessions on its own, so wait for them until the deadline
-			return false, errSyncUnsupported
-		}
 		var resp startupSyncResponse
 		if authErr, ok := errors.AsType[*transport.ClusterMismatchError](err); ok {
 			return false, fmt.Errorf("the node at %s belongs to a different cluster: %w", addr, authErr)

@@ -12,7 +12,7 @@
 //	reachable upstreams       gossip            service.go and package reach
 //	health reports            gossip            health.go
 //	sessions, limit counts    gossip and RPC    sessions.go, newsessions.go, rebalance.go
-//	configuration hashes      gossip and RPC    drift.go, fingerprint.go, legacydrift.go
+//	configuration hashes      gossip and RPC    drift.go, fingerprint.go
 //
 // A clustered node fetches sessions and keys before it opens its client ports; see startup.go. A standalone node uses
 // only the Raft state and resolves all names by itself.
@@ -42,6 +42,9 @@ import (
 	"github.com/weir-lb/weir/node/statesync/overlay"
 	"github.com/weir-lb/weir/node/transport"
 )
+
+// RPCPing is the RPC method that tests whether a node responds. Its request and response are empty.
+const RPCPing = "config"
 
 // Syncer connects a balancer to service discovery and to the cluster. It implements lb.ClusterSync and cluster.Observer.
 type Syncer struct {
@@ -178,7 +181,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	})
 	c.HandleMembersOnly(rpcFindStickyKey, f.handleFindStickyKey)
 	c.HandleMembersOnly(rpcDirectiveHashes, f.handleDirectiveHashes)
-	c.HandleMembersOnly(RPCConfigFingerprint, f.handleLegacyFingerprint)
+	c.HandleMembersOnly(RPCPing, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	c.Handle(rpcOCSPStaple, f.handleStaple)
 	c.Handle(rpcStartupSync, f.handleStartupSync)
 	c.Handle(rpcPushSessions, f.handlePushSessions)

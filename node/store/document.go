@@ -27,6 +27,8 @@ type Document[T any] struct {
 	IncludeInBackup bool
 	// Validate, if not nil, checks a decoded value.
 	Validate func(*T) error
+	// Migrate, if not nil, converts a valid value that an earlier release may have stored to the present form.
+	Migrate func(*T)
 	// WrapError, if not nil, turns an error in reading the document into the feature's message. See NewerVersion.
 	WrapError func(key string, err error) error
 }
@@ -59,6 +61,9 @@ func (d Document[T]) Decode(data []byte) (T, error) {
 	err := durable.DecodeVersionedJSON(jsonrename.Wire.Restore(data, reflect.TypeFor[T]()), d.Version, &value)
 	if err == nil && d.Validate != nil {
 		err = d.Validate(&value)
+	}
+	if err == nil && d.Migrate != nil {
+		d.Migrate(&value)
 	}
 	if err != nil {
 		return zero, d.wrapError(err)

@@ -45,7 +45,7 @@ func JoinKeyHash(key ed25519.PublicKey) []byte {
 // JoinTokenID returns the ID of the join token with a public key. It is not secret.
 func JoinTokenID(key ed25519.PublicKey) string { return hex.EncodeToString(JoinKeyHash(key)[:8]) }
 
-// ErrUnknownJoinToken means that a node does not know a join token, or runs a version of weir without single-use tokens.
+// ErrUnknownJoinToken means that a node does not know a join token.
 var ErrUnknownJoinToken = errors.New("the join token is unknown")
 
 var errWrongJoinKey = errors.New("the client does not hold the join token that it names")

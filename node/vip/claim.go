@@ -36,7 +36,7 @@ const (
 	claimFlagUpgrading
 	claimFlagGatewayAnswers
 
-	// claimFlagsWaiting, without claimFlagHeld, encodes VIPClaim.Waiting. Older binaries read it as a failed hook.
+	// claimFlagsWaiting, without claimFlagHeld, encodes VIPClaim.Waiting.
 	claimFlagsWaiting = claimFlagHookFailed | claimFlagUnconfirmed
 )
 

@@ -233,7 +233,7 @@ func TestOtherMachineKeepsItsAddressDespiteARPSuppression(t *testing.T) {
 	})
 }
 
-func TestPayloadStartsLikeThatOfOlderVersions(t *testing.T) {
+func TestProbePayloadFormat(t *testing.T) {
 	t.Parallel()
 	payload := netif.ProbePayload{Rank: 3, Loss: totalLoss.Encode(), State: netif.Leaving}
 	if got := encodePayload(payload); string(got) != "weir\x00\x03\xe5\x03\x00\x00\x00\x00\x00\x00" || decodePayload(got) != payload {

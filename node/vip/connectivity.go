@@ -45,14 +45,13 @@ func (s Connectivity) maybePartitioned() bool { return s == InMinority || s == I
 type connectivityRank uint8
 
 const (
-	rankUnknown           connectivityRank = iota // the ARP or NDP probe has no rank: it came from an older weir or another program
+	rankUnknown           connectivityRank = iota // the ARP or NDP probe has no rank: it came from another program
 	rankOnlyARPWorks                              // only ARP is known to work
 	rankGatewayReachable                          // the gateway answers pings
 	rankMajorityReachable                         // a majority of the cluster answers
 )
 
-// The payload of an ARP or NDP probe is probePayloadMagic, one byte each for rank, loss and state, and zeros. Version 0.2.0 sends and reads
-// only the rank.
+// The payload of an ARP or NDP probe is probePayloadMagic, one byte each for rank, loss and state, and zeros.
 const (
 	probePayloadMagic = "weir\x00"
 	probePayloadLen   = 14 // a valid length of an NDP nonce
@@ -81,7 +80,7 @@ type vipContender struct {
 	loss readiness.Loss
 }
 
-// beats reports whether c wins a virtual IP that o also wants. Older weir versions know no loss, and the oldest no rank.
+// beats reports whether c wins a virtual IP that o also wants. Another program has neither a loss nor a rank.
 func (c vipContender) beats(o vipContender) bool {
 	switch {
 	case c.beatsByLoss(o):

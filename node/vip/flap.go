@@ -13,8 +13,7 @@ import (
 // that it waits, so that all nodes compute the same assignment.
 
 const (
-	// maxUnheldTime is how long a waiting node leaves an address without a holder to the others. They may be unable to acquire it, or
-	// too old to know that this node waits.
+	// maxUnheldTime is how long a waiting node leaves an address without a holder to the others. They may be unable to acquire it.
 	maxUnheldTime = 2 * time.Second
 	// A crash is reported for crashReportTime if it brings the number of failures to crashLoopFailures.
 	crashLoopFailures = 3

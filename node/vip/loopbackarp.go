@@ -70,7 +70,6 @@ func (h *arpHider) hide(addrs []netip.Addr) {
 		h.writtenAt = time.Now()
 		if !usedTable {
 			h.notef(`hiding %s from ARP with the nftables table "arp %s"`, list, arpTable)
-			h.noteUnneededSysctls()
 		}
 	case isUnchanged && time.Since(h.writtenAt) < loopbackLease: // the next renewal tries again
 	default:
@@ -114,16 +113,6 @@ func (h *arpHider) close() {
 func (h *arpHider) notef(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(h.notices, text) {
 		h.notices = append(h.notices, text)
-	}
-}
-
-// noteUnneededSysctls reports the values that 983fe817 set on every interface. They stay, because they may be the operator's.
-func (h *arpHider) noteUnneededSysctls() {
-	for _, s := range h.layout.Subnets {
-		if readARPSysctl(s.LinkName, "arp_ignore") == "3" {
-			h.notef(`%s has arp_ignore=3, which weir does not need; if an earlier version has set it, undo that with `+
-				`"sysctl net/ipv4/conf/%[1]s/arp_ignore=0 net/ipv4/conf/%[1]s/arp_announce=0"`, s.LinkName)
-		}
 	}
 }
 

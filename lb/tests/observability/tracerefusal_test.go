@@ -193,6 +193,6 @@ func TestSamplesReachNewProcessApartFromFailures(t *testing.T) {
 	next.ImportStats(update, false)
 	awaitRefusal(t, next, "", "deny", "")
 	if slices.ContainsFunc(update.Traces, (*lb.Traced).IsSample) {
-		t.Errorf("an older version would list %+v as a failure", update.Traces)
+		t.Errorf("%+v is among the failures", update.Traces)
 	}
 }

@@ -33,10 +33,9 @@ type renewalSchedule struct {
 	Rotation    int       `json:"rotation,omitempty"` // position of the challenge type to start with, for names that Validated lacks
 
 	orderFailures
-	// Partial is dropped by older versions, and restored at the next failure.
 	Partial partialSchedule `json:"partial,omitzero"`
 
-	// Challenge types by name. Older versions drop these fields and use Rotation, which costs only attempts.
+	// Challenge types by name. The schedules of early releases have only Rotation.
 	Validated         map[string]string `json:"validated,omitempty"`          // the type that last succeeded
 	FailedValidations map[string]string `json:"failed_validations,omitempty"` // the type that has failed since; see failedValidationKey
 }

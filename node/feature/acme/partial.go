@@ -126,7 +126,7 @@ func (j *certificateJob) recordFailingNames(names []string, now time.Time) {
 	switch {
 	case len(names) > 0 && !isSearching:
 		p.FailingNames = nil
-	case len(p.FailingNames) == 0: // an older binary has dropped them
+	case len(p.FailingNames) == 0: // a release before 0.3.0 has stored the schedule last
 		p.FailingNames = j.missingNames
 	}
 	p.addFailingNames(names)

@@ -14,8 +14,6 @@ import (
 const (
 	grantTimeout       = 10 * time.Second
 	grantRetryInterval = 100 * time.Millisecond
-	// oldPeerDelay is how long a node asks before it relies on an older version, whose drain it sees only in gossip.
-	oldPeerDelay = 1500 * time.Millisecond
 	// maxNamedNodes limits the length of a refusal, and the number of warnings.
 	maxNamedNodes = 8
 )
@@ -60,7 +58,6 @@ type grant struct {
 func (g *grant) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
 	defer cancel()
-	start := time.Now()
 	g.isAsking.Store(true)
 	for {
 		v := g.view()
@@ -73,9 +70,8 @@ func (g *grant) await(ctx context.Context) error {
 		if i := slices.IndexFunc(v.addresses, v.needsMajority); i >= 0 {
 			return g.refusal(v.addresses[i], reasonNoMajority, adviceAddNode)
 		}
-		trustsGossip := time.Since(start) >= oldPeerDelay
 		stays := func(a address, p peer) bool {
-			return a.canMoveTo(p) && !p.isSilent && !p.isAsking && (trustsGossip || !p.isOld)
+			return a.canMoveTo(p) && !p.isSilent && !p.isAsking
 		}
 		staysOrYields := func(a address, p peer) bool {
 			return a.canMoveTo(p) && !p.isSilent && (!p.isAsking || p.ID > v.self.ID)
@@ -125,7 +121,7 @@ func (g *grant) survey(ctx context.Context, v *view) []peer {
 	unchecked := slices.DeleteFunc(slices.Clone(peers), func(p peer) bool {
 		_, isChecked := g.findings[p.ID]
 		isCandidate := slices.ContainsFunc(v.addresses, func(a address) bool { return a.needsCheck && a.obstacle(p) == "" })
-		return isChecked || !isCandidate || p.details == nil
+		return isChecked || !isCandidate || p.isSilent
 	})
 	var checked []peer
 	if len(unchecked) > 0 {

@@ -22,7 +22,7 @@ const rpcOffer = "handover"
 // standBackInterval is how often a node that stands back probes again. It is shorter than the effect of cluster.Cluster.StandBack.
 const standBackInterval = 20 * time.Second
 
-// offerRequest asks for more than the offer of 0.2.0, which sends no request and ignores it.
+// offerRequest selects the optional parts of an offer.
 type offerRequest struct {
 	ListsUses bool        `json:"lists_uses,omitempty"`
 	Check     []reach.Use `json:"check,omitempty"`    // the upstreams to probe
@@ -33,11 +33,11 @@ type offerRequest struct {
 
 // offer describes the traffic that a node has or can take.
 type offer struct {
-	Asking    bool          `json:"asking"` // it is about to drain
-	Ready     bool          `json:"ready"`
-	Announces bool          `json:"announces"`         // by BGP
-	Claims    []byte        `json:"claims"`            // see vip.EncodeClaims
-	Details   *offerDetails `json:"details,omitempty"` // nil from 0.2.0
+	Asking    bool         `json:"asking"` // it is about to drain
+	Ready     bool         `json:"ready"`
+	Announces bool         `json:"announces"` // by BGP
+	Claims    []byte       `json:"claims"`    // see vip.EncodeClaims
+	Details   offerDetails `json:"details"`
 }
 
 // offerDetails explains an offer, and answers its request.
@@ -91,7 +91,8 @@ func (svc *Service) handleOffer(ctx context.Context, body string) (any, error) {
 }
 
 func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
-	details := &offerDetails{}
+	var o offer
+	details := &o.Details
 	if request.ListsUses {
 		details.Uses = svc.syncer.Reach().InUse()
 	}
@@ -102,7 +103,7 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 		details.Findings = svc.syncer.Reach().Check(ctx, request.Check)
 	}
 	// Asking is read before the decision, because a node stops asking after it has begun to drain.
-	o := offer{Asking: svc.isAsking.Load(), Details: details}
+	o.Asking = svc.isAsking.Load()
 	decision := svc.cluster.Readiness().Decision()
 	self, _, hasMajority := svc.cluster.AddressView()
 	routing := svc.failover.BGP()

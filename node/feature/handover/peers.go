@@ -33,9 +33,8 @@ type peer struct {
 	isFlapping  bool // it has recovered, and becomes ready at once if no other node is
 	isAsking    bool
 	isSelf      bool
-	isOld       bool            // it responds, but its version lacks rpcOffer
 	isSilent    bool            // it has not responded
-	details     *offerDetails   // nil unless it has responded with them
+	details     *offerDetails   // nil unless it has responded
 	findings    []reach.Finding // the upstreams that it does not reach
 }
 
@@ -244,20 +243,17 @@ func (svc *Service) callOffer(ctx context.Context, p peer, request offerRequest)
 // fetchOffer returns p as it describes itself now.
 func (svc *Service) fetchOffer(ctx context.Context, p peer, request offerRequest) (peer, error) {
 	o, err := svc.callOffer(ctx, p, request)
-	p.isFlapping = o.Details != nil && o.Details.Flapping // an older release would not count itself as a successor
-	if admin.CodeOf(err) == admin.NodeVersionsTooOld {
-		p.isOld = true
-		return p, nil
+	if err != nil {
+		return p, err
 	}
-	p.details = o.Details
-	if d := o.Details; d != nil {
-		p.NotReadyReason = d.NotReadyReason
-		p.hasMajority = d.HasMajority
-		p.findings = d.Findings
-	}
+	p.details = &o.Details
+	p.isFlapping = o.Details.Flapping
+	p.NotReadyReason = o.Details.NotReadyReason
+	p.hasMajority = o.Details.HasMajority
+	p.findings = o.Details.Findings
 	p.Ready = o.Ready
 	p.Claims = vip.DecodeClaims(string(o.Claims))
 	p.announces = o.Announces
 	p.isAsking = o.Asking
-	return p, err
+	return p, nil
 }

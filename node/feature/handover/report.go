@@ -198,8 +198,6 @@ func acquireReason(holder peer, ip ipDetails) string {
 	switch {
 	case holder.isSilent:
 		return "does not respond"
-	case holder.details == nil:
-		return "runs an older release, which does not report why it acquired it"
 	case ip.AcquireReason == "":
 		return ""
 	}

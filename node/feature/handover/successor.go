@@ -35,8 +35,7 @@ func (s assessment) hasFailedCheck() bool {
 }
 
 const (
-	reasonOlderRelease = "runs an older release, which cannot check whether it reaches the upstreams"
-	reasonSilent       = "does not respond, so its upstreams were not checked"
+	reasonSilent = "does not respond, so its upstreams were not checked"
 	// maxNamedUpstreams limits the length of a reason.
 	maxNamedUpstreams = 3
 )
@@ -56,8 +55,6 @@ func (a address) assess(p peer) assessment {
 		return assessment{fit, failingCheck}
 	case p.isSilent:
 		return assessment{untested, reasonSilent}
-	case p.details == nil:
-		return assessment{untested, reasonOlderRelease}
 	}
 	if list := describeFindings(p.findings, reach.Blocks); list != "" {
 		if ip, _ := p.details.virtualIP(a.ip); ip.HasHook {

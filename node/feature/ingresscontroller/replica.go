@@ -142,7 +142,7 @@ func (r *Replica) handleStatus(context.Context, transport.RemoteNode, []byte) ([
 	return json.Marshal(r.status())
 }
 
-// askReplicas returns the status of those replicas at some node-to-node addresses that respond. Older binaries do not.
+// askReplicas returns the status of those replicas at some node-to-node addresses that respond.
 func (r *Replica) askReplicas(ctx context.Context, addrs []string) (list []replicaStatus) {
 	ask := func(ctx context.Context, addr string) (s replicaStatus, err error) {
 		if addr == config.NodeTCPAddr(r.cluster.Config().Listen).String() {

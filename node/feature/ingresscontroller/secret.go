@@ -69,11 +69,10 @@ func (o *Options) fetchSecret(ctx context.Context) error {
 	return durable.WriteFile(o.Host, o.ClusterSecretFile(), text, 0o600)
 }
 
-// createSecret fills the empty Secret. It takes over the secret that earlier charts generated under the name of the StatefulSet. That
-// object cannot simply be rendered empty, because Helm and kubectl would then delete its data.
+// createSecret fills the empty Secret.
 func (o *Options) createSecret(ctx context.Context, version string) ([]byte, error) {
-	text, _, err := o.readSecret(ctx, o.Cluster.StatefulSet.Name)
-	if err != nil && discovery.StatusCode(err) != http.StatusNotFound {
+	text, err := o.readFormerSecret(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if len(text) == 0 {

@@ -14,17 +14,11 @@ type classSamples struct {
 	earlier           canary.Sample // the stable upstream in the earlier steps
 }
 
-// addCounts adds the request counts of a node. Those of an older version have no classes, and count as other routes.
+// addCounts adds the request counts of a node.
 func (t *mergedCanaryReport) addCounts(r *Report) {
 	t.stableAndCanarySamples[canary.Stable].Add(&r.Samples[canary.Stable])
 	t.stableAndCanarySamples[canary.Canary].Add(&r.Samples[canary.Canary])
-	if r.Classes == nil {
-		c := t.class(canary.Class{})
-		c.stable.Add(&r.Samples[canary.Stable])
-		c.candidate.Add(&r.Samples[canary.Canary])
-		return
-	}
-	for _, counts := range *r.Classes {
+	for _, counts := range r.Classes {
 		c := t.class(counts.Class)
 		c.stable.Add(new(counts.Sides[canary.Stable].Decode()))
 		c.candidate.Add(new(counts.Sides[canary.Canary].Decode()))

@@ -222,7 +222,7 @@ func timestamp() time.Time { return time.Now().UTC().Truncate(time.Millisecond) 
 
 func (c *Controller) writeReleases(ctx context.Context, d *releasesDocument, revision uint64) (newRevision uint64, err error) {
 	d.trim(store.MaxWriteSize)
-	newRevision, err = c.opts.Store.Write(ctx, storedReleases.Put(d.storedForm()).If(revision))
+	newRevision, err = c.opts.Store.Write(ctx, storedReleases.Put(d).If(revision))
 	c.ApplyStoredReleases()
 	return newRevision, err
 }
@@ -233,9 +233,10 @@ type Report struct {
 	Samples [2]canary.Sample `json:"samples"`
 	Missing string           `json:"missing,omitempty"` // error text that names an upstream missing from the node's configuration
 	Problem string           `json:"problem,omitempty"` // any reason, other than a missing upstream, why the canary must not get more clients
-	// Classes holds Samples by class of request. An older version omits it. The pointer keeps Report comparable.
-	Classes *[]canary.ClassCounts `json:"classes,omitempty"`
-	// SupportsDrain is false for a version that ignores Spec.UntilIdleMS.
+	// Classes holds Samples by class of request.
+	Classes []canary.ClassCounts `json:"classes,omitempty"`
+
+	// COMPAT(0.3.0): without SupportsDrain, 0.3.0 refuses a release with Spec.UntilIdleMS.
 	SupportsDrain bool `json:"supports_drain,omitempty"`
 }
 
@@ -244,7 +245,7 @@ func (c *Controller) Report(plans []canary.Plan) (list []Report) {
 	for _, p := range plans {
 		r := c.checkCanaryUpstreams(p)
 		r.Samples = c.balancer.CanarySamples(p)
-		r.Classes = new(c.balancer.CanaryClasses(p))
+		r.Classes = c.balancer.CanaryClasses(p)
 		r.SupportsDrain = true
 		list = append(list, r)
 	}
@@ -300,7 +301,6 @@ type mergedCanaryReport struct {
 	missingUpstreamReason  string      // set if no node has both the stable and the canary upstream
 	problem                string      // set if any node lacks either upstream or has another problem with the canary
 	nodesWithoutCanary     []string    // the nodes that have only the stable upstream
-	olderNode              string      // a node that cannot drain, if there is one
 	stableUse              idle.Status // set only while the release is draining
 }
 
@@ -321,9 +321,6 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 			r := &reports[i]
 			t.addCounts(r)
 			t.missingUpstreamReason = max(t.missingUpstreamReason, r.Missing)
-			if !r.SupportsDrain {
-				t.olderNode = max(t.olderNode, node)
-			}
 			complete = complete || r.Missing == ""
 			if r.Missing == missingUpstreamText(p.To) {
 				t.nodesWithoutCanary = append(t.nodesWithoutCanary, node)
@@ -408,12 +405,7 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 	local := c.checkCanaryUpstreams(r.trafficSplitPlan())
 	problem := cmp.Or(local.Missing, local.Problem)
 	if problem == "" {
-		t := c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID]
-		if r.UntilIdleMS > 0 && t.olderNode != "" {
-			return admin.Errorf(admin.NodeVersionsTooOld,
-				"node %q runs an older version of weir, which cannot tell when upstream %q is idle; upgrade it first", t.olderNode, r.Upstream)
-		}
-		problem = t.problem
+		problem = c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID].problem
 	}
 	if problem == "" {
 		return nil

@@ -24,7 +24,7 @@ const (
 // releases from sharing an upstream.
 type releasesDocument struct {
 	Releases []*Release `json:"releases"` // newest first
-	// RunningIDs lists the releases that are paused only for older versions. It is set only in the result of storedForm.
+	// RunningIDs is only read; see migrate.go.
 	RunningIDs []string `json:"running_ids,omitempty"`
 }
 
@@ -32,7 +32,8 @@ var storedReleases = store.Document[releasesDocument]{
 	Key:             documentKey,
 	Version:         documentVersion,
 	IncludeInBackup: true,
-	Validate:        (*releasesDocument).finishDecoding,
+	Validate:        (*releasesDocument).validate,
+	Migrate:         (*releasesDocument).restoreRunningStates,
 	WrapError: func(_ string, err error) error {
 		if version, ok := store.NewerVersion(err); ok {
 			return admin.Errorf(admin.Conflict, "the releases were stored by a newer version of weir (format %d); upgrade this node", version)
@@ -41,15 +42,13 @@ var storedReleases = store.Document[releasesDocument]{
 	},
 }
 
-// finishDecoding validates d and converts it from its stored form.
-func (d *releasesDocument) finishDecoding() error {
+func (d *releasesDocument) validate() error {
 	for _, r := range d.Releases {
 		hasValidStep := r != nil && r.Step >= 1 && r.Step <= len(r.Steps)
 		if !hasValidStep || len(r.Log) == 0 {
 			return errors.New("a release has an invalid current step or an empty event log")
 		}
 	}
-	d.restoreRunningStates()
 	return nil
 }
 
@@ -67,7 +66,7 @@ func (d *releasesDocument) trim(maxSize int) {
 			}
 			return !r.ControlsRouting() && ended > keep
 		})
-		if data, err := storedReleases.Encode(d.storedForm()); err != nil || len(data) <= maxSize {
+		if data, err := storedReleases.Encode(d); err != nil || len(data) <= maxSize {
 			return // the write reports an encoding error
 		}
 		if keep == 0 { // still too large: truncate each release's log, so that an abort can always be stored

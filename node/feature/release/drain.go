@@ -120,28 +120,3 @@ func (c *Controller) stableUse(ctx context.Context, r *Release, outOfSync []admi
 	}
 	return use.Ignoring(r.IgnoreNodes)
 }
-
-// storedForm returns d with its running releases that have UntilIdleMS marked as paused. An older version ignores that field. It routes a
-// paused release like a running one, but never promotes it.
-func (d *releasesDocument) storedForm() *releasesDocument {
-	stored := &releasesDocument{Releases: slices.Clone(d.Releases)}
-	for i, r := range d.Releases {
-		if r.State == Running && r.UntilIdleMS > 0 {
-			paused := *r
-			paused.State = Paused
-			stored.Releases[i] = &paused
-			stored.RunningIDs = append(stored.RunningIDs, r.ID)
-		}
-	}
-	return stored
-}
-
-// restoreRunningStates reverses storedForm.
-func (d *releasesDocument) restoreRunningStates() {
-	for _, r := range d.Releases {
-		if r.State == Paused && slices.Contains(d.RunningIDs, r.ID) {
-			r.State = Running
-		}
-	}
-	d.RunningIDs = nil
-}

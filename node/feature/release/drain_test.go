@@ -2,8 +2,6 @@ package release
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -58,9 +56,8 @@ func TestDrainDecisions(t *testing.T) {
 	}
 }
 
-func TestDrainWithOlderAndLaggingNodes(t *testing.T) {
+func TestDrainWaitsForLaggingNodes(t *testing.T) {
 	t.Parallel()
-	var report Report
 	lagging := []admin.MissingNode{{Node: "b", Reason: "has not confirmed the change"}}
 	options := Options{
 		Store:                storetest.New(t),
@@ -68,27 +65,15 @@ func TestDrainWithOlderAndLaggingNodes(t *testing.T) {
 		RecentUpstreamCounts: func(context.Context, string) stats.Counts { return stats.Counts{} },
 		RunsCommittedConfig:  func() bool { return true },
 		UnconfirmedNodes:     func(context.Context, uint64) []admin.MissingNode { return lagging },
-		CollectReports:       func(context.Context, []canary.Plan) map[string][]Report { return map[string][]Report{"b": {report}} },
+		CollectReports:       func(context.Context, []canary.Plan) map[string][]Report { return map[string][]Report{"b": {{}}} },
 	}
 	c := NewController(options)
 	spec := Spec{Upstream: "app", To: "v2", UntilIdleMS: 1000}
-	if _, err := c.Start(t.Context(), CommandOrigin{}, spec); admin.CodeOf(err) != admin.NodeVersionsTooOld {
-		t.Fatalf("with an older node: %v", err)
-	}
-	report.SupportsDrain = true
 	if _, err := c.Start(t.Context(), CommandOrigin{}, spec); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.ApplyAction(t.Context(), CommandOrigin{}, "app", "promote"); err != nil {
 		t.Fatal(err)
-	}
-	var older struct {
-		Version  int
-		Releases []struct{ State, Step any }
-	}
-	data, _, _ := options.Store.Get(documentKey)
-	if err := json.Unmarshal(data, &older); err != nil || fmt.Sprint(older) != "{1 [{paused 4}]}" {
-		t.Errorf("an older version reads %v, %v", older, err)
 	}
 	for _, want := range []State{Running, Promoted} {
 		leader := NewController(options)

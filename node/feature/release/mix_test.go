@@ -102,7 +102,7 @@ func simulateMix(t *testing.T, seed int, steps []int, defect func(*simulatedRout
 	for elapsed := time.Second; r.InProgress() && elapsed < 15*time.Minute; elapsed += time.Second {
 		s.runSecond()
 		var report mergedCanaryReport
-		report.addCounts(&Report{Samples: s.split.Samples(), Classes: new(s.split.Classes())})
+		report.addCounts(&Report{Samples: s.split.Samples(), Classes: s.split.Classes()})
 		report.decideNextStep(time.Time{}.Add(elapsed), r)
 		if plan := r.trafficSplitPlan(); plan != s.split.Plan {
 			s.split = s.split.NextStep(plan)

@@ -5,6 +5,7 @@
 //	evaluate.go    the statistical comparison of both sides
 //	classes.go     the classes of requests that it compares; unmatched.go has those that reach only the canary
 //	document.go    all releases as one replicated document, and the operator's commands
+//	migrate.go     converts the document of an earlier version of weir
 //	controller.go  applies the document to the balancer; on the leader, collects the counts of all nodes and decides
 //	drain.go       the wait for an idle stable upstream before the promotion
 //	permanent.go   when a promoted release is complete

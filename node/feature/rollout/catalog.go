@@ -75,6 +75,7 @@ var catalogDocument = store.Document[versionCatalog]{
 	Version:         formatVersion,
 	Encrypt:         true,
 	IncludeInBackup: true,
+	Migrate:         (*versionCatalog).markRollbacks,
 	WrapError: func(_ string, err error) error {
 		if version, ok := store.NewerVersion(err); ok {
 			err = fmt.Errorf("the stored catalog of shared configurations has format version %d, "+
@@ -90,7 +91,6 @@ func readCatalog(s *store.Store) (*versionCatalog, error) {
 		return nil, err
 	}
 	c.revision = revision
-	c.markRollbacks()
 	return &c, nil
 }
 
@@ -116,13 +116,6 @@ func (s *Service) sharedCatalog() (*versionCatalog, error) {
 	return c, err
 }
 
-// markRollbacks restores Rollout.Rollback, which an older binary drops when it writes the catalog. Only a rollback uploads no files.
-func (c *versionCatalog) markRollbacks() {
-	for i := range c.Rollouts {
-		c.Rollouts[i].Rollback = c.Rollouts[i].UploaderID == ""
-	}
-}
-
 // commit writes c, and any other documents, unless the catalog has changed since readCatalog returned c.
 func (c *versionCatalog) commit(ctx context.Context, s *store.Store, other ...store.Write) error {
 	_, err := s.Write(ctx, append(other, catalogDocument.Put(c).If(c.revision))...)
@@ -132,7 +125,6 @@ func (c *versionCatalog) commit(ctx context.Context, s *store.Store, other ...st
 // updateCatalog applies change to the latest catalog and commits it; see store.Document.Update.
 func updateCatalog(ctx context.Context, s *store.Store, change func(*versionCatalog) error) (*versionCatalog, error) {
 	c, err := catalogDocument.Update(ctx, s, func(c *versionCatalog) ([]store.Write, error) {
-		c.markRollbacks()
 		err := change(c)
 		return c.otherWrites, err
 	})

@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,36 +87,4 @@ func (names closedLocations) describe(closed map[outcome.Location]outcome.Locati
 	}
 	slices.Sort(list)
 	return "; not watched: " + strings.Join(list, ", ")
-}
-
-// noteNodesIgnoringClosedLocations returns a note about the nodes that would watch r's closed locations like any other, or "".
-func (s *Service) noteNodesIgnoringClosedLocations(ctx context.Context, r *storedRollout) string {
-	if len(r.ClosedLocations) == 0 || r.WatchMS == 0 {
-		return ""
-	}
-	old := filterNodes(s.collectNodeReports(ctx, 0), func(n observedNode) bool {
-		return n.report != nil && n.report.Shared && !n.report.SupportsClosedLocations
-	})
-	if len(old) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("the weir version on %s ignores --close-location; if such a node runs the version first and rolls it back, "+
-		"upgrade the nodes or apply with --now", describeNodes(namesOf(old)))
-}
-
-// canaryCandidates returns the nodes that know of r's closed locations, unless the others have far more traffic, with which to judge the rest
-// of the version. All nodes must have a report.
-func (r *storedRollout) canaryCandidates(nodes []observedNode) []observedNode {
-	if len(r.ClosedLocations) == 0 {
-		return nodes
-	}
-	usual := chooseCanary(nodes)
-	candidates := filterNodes(nodes, func(n observedNode) bool {
-		isAsCapable := n.reportedCapabilities().Has(usual.reportedCapabilities())
-		return n.report.SupportsClosedLocations && isAsCapable && 2*n.report.Requests >= usual.report.Requests
-	})
-	if len(candidates) == 0 {
-		return nodes
-	}
-	return candidates
 }

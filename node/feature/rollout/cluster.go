@@ -13,7 +13,7 @@ func NewFeature(env *admin.Env, host Host) *Service {
 	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: nodes, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
 	env.Cluster.HandleJSON(ForwardRPC, s.HandleForwardRPC)
-	env.Cluster.HandleJSON(ConditionalForwardRPC, s.HandleForwardRPC)
+	env.Cluster.HandleJSON(conditionalForwardRPC, s.HandleForwardRPC)
 	env.Cluster.SetVersionSource(s.versionState)
 	env.Syncer.SharedConfigWaiter = s
 	return s
@@ -44,9 +44,5 @@ func (c envCluster) Members() (list []Member) {
 }
 
 func (c envCluster) Call(ctx context.Context, nodeID, method, request string, response any) error {
-	err := c.CallNode(ctx, admin.Node{NodeName: admin.NodeName{ID: nodeID}}, method, []byte(request), response)
-	if admin.CodeOf(err) == admin.NodeVersionsTooOld {
-		return ErrUnsupported
-	}
-	return err
+	return c.CallNode(ctx, admin.Node{NodeName: admin.NodeName{ID: nodeID}}, method, []byte(request), response)
 }

@@ -75,19 +75,6 @@ func TestOneOfConcurrentConditionalAppliesWins(t *testing.T) {
 	})
 }
 
-func TestConditionalRollbackIsNotForwardedToOlderNodes(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		c.mustReach(c.apply("second", 0), Done)
-		impaired := c.nodes[1]
-		impaired.stopRaft(diskIsFull)
-		impaired.change(func() { c.unsupportedRPC = ConditionalForwardRPC })
-		req := forwardRequest{ID: admin.NewRequestID(), Rollback: &RollbackRequest{IfVersion: new(2)}}
-		if _, err := impaired.service.forward(t.Context(), req); err != errNotForwarded {
-			t.Errorf("got %v", err)
-		}
-	})
-}
-
 func TestConditionalRollbackNeitherAbortsNorJoins(t *testing.T) {
 	withBadVersion(t, func(t *testing.T, c *testCluster) {
 		rollback := func(ifVersion int) (Result, error) {

@@ -41,9 +41,9 @@ type nodeReport struct {
 
 	WatchWarnings []string `json:"watch_warnings,omitempty"` // changes that are suspicious, but no reason for a rollback; set with WatchResult
 
-	SupportsSecrets bool `json:"supports_secrets,omitempty"` // false for a binary that does not know stored secrets
-
-	SupportsClosedLocations bool `json:"supports_closed_locations,omitempty"` // false for a binary that ignores Rollout.ClosedLocations
+	// COMPAT(0.3.0): without these two, 0.3.0 refuses a rollout that uses a stored secret, and avoids the node as a canary.
+	SupportsSecrets         bool `json:"supports_secrets,omitempty"`
+	SupportsClosedLocations bool `json:"supports_closed_locations,omitempty"`
 
 	Draining bool           `json:"draining,omitempty"`
 	Traffic  trafficHistory `json:"traffic,omitempty"` // only in the response for revision 0
@@ -156,7 +156,7 @@ func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed ti
 			r.ReadyIDs = append(r.ReadyIDs, n.id)
 		}
 	}
-	canary := chooseCanary(r.canaryCandidates(accepting))
+	canary := chooseCanary(accepting)
 	r.Warnings = collectWarnings(canary, accepting)
 	switch {
 	case r.DryRun:

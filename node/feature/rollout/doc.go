@@ -14,7 +14,7 @@
 //	service.go  their operations: apply, show, diff; rollback.go and status.go have the others, condition.go their "if_version"
 //	export.go   the unredacted files of a version; match.go compares them with a hash
 //	forward.go  a rollback on a node that does not follow the Raft log
-//	catalog.go  the replicated document
+//	catalog.go  the replicated document; migrate.go converts that of an earlier release
 //	chunks.go   the files of the versions, by content hash
 //	secret.go   "weir secret", which rolls out a new value as a version; secretstore.go has the documents
 //	agent.go    on every node: validates and activates versions

@@ -15,8 +15,8 @@ import (
 // ForwardRPC is the RPC method that starts a rollback, or awaits a rollout, for another node.
 const ForwardRPC = "config-forward"
 
-// ConditionalForwardRPC is ForwardRPC for a rollback with IfVersion. A node that would ignore that field lacks the method.
-const ConditionalForwardRPC = "config-forward-if-version"
+// COMPAT(0.3.0): 0.3.0 calls conditionalForwardRPC instead of ForwardRPC for a rollback with IfVersion.
+const conditionalForwardRPC = "config-forward-if-version"
 
 const forwardTimeout = admin.QuorumTimeout + writeTimeout + time.Second
 
@@ -35,7 +35,7 @@ type forwardResponse struct {
 	Error  *admin.Error `json:"error,omitempty"`
 }
 
-// HandleForwardRPC serves ForwardRPC and ConditionalForwardRPC.
+// HandleForwardRPC serves ForwardRPC.
 func (s *Service) HandleForwardRPC(ctx context.Context, body string) (any, error) {
 	var req forwardRequest
 	err := json.Unmarshal([]byte(body), &req)
@@ -67,17 +67,12 @@ func (s *Service) forward(ctx context.Context, req forwardRequest) (Result, erro
 	body, _ := json.Marshal(req) // cannot fail for strings and numbers
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	method := ForwardRPC
-	if req.Rollback != nil && req.Rollback.IfVersion != nil {
-		method = ConditionalForwardRPC
-	}
 	for _, n := range s.collectNodeReports(ctx, 0) {
 		if n.id == s.Cluster.SelfID() || !n.hasReported() || !n.capabilities.Has(needsToTakePart) {
 			continue
 		}
 		var response forwardResponse
-		switch err := s.Cluster.Call(ctx, n.id, method, string(body), &response); {
-		case errors.Is(err, ErrUnsupported):
+		switch err := s.Cluster.Call(ctx, n.id, ForwardRPC, string(body), &response); {
 		case err != nil:
 			return Result{}, errOutcomeUnknown(req.ID)
 		case response.Error != nil:

@@ -82,7 +82,7 @@ func (s *Service) planRollback(c *versionCatalog, r storedRollout, ifVersion *in
 
 // isSameRollback reports whether the earlier rollout already does what the new rollback r asks for.
 func (s *Service) isSameRollback(earlier, r *storedRollout) bool {
-	wasAborted := earlier.AbortID != "" && !earlier.Rollback // an older binary can abort a rollback
+	wasAborted := earlier.AbortID != ""
 	switch {
 	case !earlier.Phase.IsFinal() && r.Version != 0:
 		return earlier.Rollback && earlier.Version == r.Version

@@ -7,11 +7,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -28,7 +26,6 @@ func (s *Service) SetSecret(ctx context.Context, w admin.WriteOptions, name stri
 		return SecretResult{}, err
 	}
 	value := secretValue{Value: req.Value, RequestID: r.ID, Actor: r.Actor, Updated: r.Started}
-	checkNodes := sync.OnceValue(func() error { return s.checkNodesSupportSecrets(ctx, &r) })
 	c, err := s.updateSecret(ctx, r.ID, name, func(c *versionCatalog, secret *storedSecret) error {
 		if secret.Pending == nil && secret.Current.Value == value.Value {
 			return store.ErrUnchanged
@@ -48,7 +45,7 @@ func (s *Service) SetSecret(ctx context.Context, w admin.WriteOptions, name stri
 		}
 		secret.Pending = &value
 		c.beginSecretRollout(r)
-		return checkNodes()
+		return nil
 	})
 	if err != nil {
 		return SecretResult{}, err
@@ -194,29 +191,6 @@ func (s *Service) ListSecrets() (SecretList, error) {
 		}
 	}
 	return list, nil
-}
-
-// checkNodesSupportSecrets returns an error if r, whose version uses a stored secret, would reach a node that knows none.
-func (s *Service) checkNodesSupportSecrets(ctx context.Context, r *storedRollout) error {
-	old := filterNodes(s.collectNodeReports(ctx, 0), func(n observedNode) bool {
-		isSkipped := r.SkipImpaired && n.impairment() != ""
-		return n.report != nil && !n.report.SupportsSecrets && !isSkipped
-	})
-	if len(old) == 0 {
-		return nil
-	}
-	return admin.Errorf(admin.NodeVersionsTooOld, "nothing was changed: the weir version on %s does not support stored secrets; upgrade all nodes",
-		describeNodes(namesOf(old)))
-}
-
-// checkSecretSupport is checkNodesSupportSecrets for new files, which may use no stored secret.
-func (s *Service) checkSecretSupport(ctx context.Context, r *storedRollout, b *bundle.Bundle) error {
-	names := b.SecretNames()
-	isUsed := func(e store.Entry) bool { return slices.Contains(names, secretNameOf(e.Key)) }
-	if !slices.ContainsFunc(s.Store.List(secretKeyPrefix), isUsed) {
-		return nil
-	}
-	return s.checkNodesSupportSecrets(ctx, r)
 }
 
 // runsLocked reports whether this node serves version v with the secrets that c assigns to it. They can differ after a restore, or

@@ -48,17 +48,13 @@ type Cluster interface {
 	SelfName() string
 	// Members returns all nodes, including this one.
 	Members() []Member
-	// Call invokes an RPC method on another node and decodes its JSON response. It returns ErrUnsupported if that node's
-	// binary lacks the method.
+	// Call invokes an RPC method on another node and decodes its JSON response.
 	Call(ctx context.Context, nodeID, method, request string, response any) error
 	// CatchUpForWrite waits until the store has every acknowledged write. Without a quorum it returns an admin.Error.
 	CatchUpForWrite(ctx context.Context) error
 	// WriteError converts an expected error from a store write to an admin.Error for the operator.
 	WriteError(ctx context.Context, err error) error
 }
-
-// ErrUnsupported means that a node's binary lacks this feature.
-var ErrUnsupported = errors.New("the node runs an older version of weir")
 
 // Member is a node of the cluster.
 type Member struct {
@@ -121,9 +117,6 @@ func (s *Service) requestReport(ctx context.Context, nodeID string, revision uin
 	}
 	r := &nodeReport{}
 	err := s.Cluster.Call(ctx, nodeID, ReportRPC, strconv.FormatUint(revision, 10), r)
-	if errors.Is(err, ErrUnsupported) {
-		return &nodeReport{Revision: revision}, nil
-	}
 	return r, err
 }
 
@@ -140,7 +133,6 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	if err := cmp.Or(r.checkWatchPeriod(), closedLocations(r.ClosedLocations).validate()); err != nil {
 		return Result{}, err
 	}
-	r.Note = s.noteNodesIgnoringClosedLocations(ctx, &r)
 	b := &req.Bundle
 	if err := b.Validate(); err != nil {
 		return Result{}, admin.Errorf(admin.BadRequest, "%v", err)
@@ -152,7 +144,6 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	}
 	var chunks chunkSet
 	chunks, r.Candidate.Manifest = splitBundle(b)
-	checkSecrets := sync.OnceValue(func() error { return s.checkSecretSupport(ctx, &r, b) })
 
 	a := &s.localState
 	a.update(func() { a.uploadingRolloutIDs = append(a.uploadingRolloutIDs, r.ID) })
@@ -174,7 +165,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 			return store.ErrUnchanged
 		}
 		c.beginRollout(r)
-		return checkSecrets()
+		return nil
 	}
 	c, err := s.updateCatalogIdempotently(ctx, r.ID, begin)
 	if err == nil {

@@ -31,7 +31,6 @@ type testCluster struct {
 	nodes []*testNode
 	mu    sync.Mutex // guards the fields of the nodes
 
-	unsupportedRPC string // a method that all nodes lack
 }
 
 // testNode implements Host and Cluster. It refuses the text "invalid on NAME". Each load takes loadTime.
@@ -165,11 +164,7 @@ func (n *testNode) Members() (list []Member) {
 func (n *testNode) Call(ctx context.Context, id, method, request string, response any) error {
 	n.mu.Lock()
 	s := n.nodes[id[0]-'a'].service
-	isSupported := method != n.unsupportedRPC
 	n.mu.Unlock()
-	if !isSupported {
-		return ErrUnsupported
-	}
 	n.nodes[id[0]-'a'].hangIfIsolated(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()

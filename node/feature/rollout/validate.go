@@ -31,11 +31,10 @@ type validationResult struct {
 	rejectionReason string
 	causesOutage    bool
 	warnings        []string
-	closedLocations closedLocations // kept for the watch, because an older leader drops them from the catalog after the validation
 }
 
 func (s *Service) validate(ctx context.Context, c *versionCatalog, r *storedRollout) {
-	result := validationResult{rolloutID: r.ID, closedLocations: r.ClosedLocations}
+	result := validationResult{rolloutID: r.ID}
 	b, err := c.readLoadableBundle(s.Store, &r.Candidate)
 	if err == nil {
 		current := c.version(c.Current)

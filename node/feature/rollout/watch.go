@@ -97,9 +97,6 @@ func (s *Service) recordBaseline(c *versionCatalog) {
 // beginWatchLocked starts to watch r's version, which this node has just activated. total holds the node's cumulative counts.
 func (a *localRolloutState) beginWatchLocked(r *storedRollout, total outcome.Traffic) {
 	closed := closedLocations(r.ClosedLocations)
-	if a.validation.rolloutID == r.ID {
-		closed = a.validation.closedLocations
-	}
 	before := a.baseline
 	before.traffic = closed.removeFrom(before.traffic)
 	a.canaryObservation = canaryObservation{
@@ -321,7 +318,7 @@ func (r *storedRollout) nextCanary(nodes []observedNode) *observedNode {
 	if len(candidates) == 0 {
 		return nil
 	}
-	return new(chooseCanary(r.canaryCandidates(candidates)))
+	return new(chooseCanary(candidates))
 }
 
 // handOverWatch makes another node the canary. The previous one leaves ReadyIDs, so that no node is the canary twice.

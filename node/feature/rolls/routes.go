@@ -14,7 +14,7 @@ import (
 // maxReportBytes is enough for rollreport.MaxAddresses.
 const maxReportBytes = 4 << 20
 
-// The operations of this feature. A node of version 0.2.0 or older responds to each with admin.NotFound.
+// The operations of this feature.
 var (
 	// ReportEndpoint replaces the upstream's last roll. A roll of several upstreams reports only to the one that it was started for.
 	// It fails with admin.Conflict for a late report: one that would revive a roll that has ended, or end another one that is running. It

@@ -6,7 +6,7 @@
 //	events.go    the events for a report
 //	traffic.go   where moved clients go, and the closing of open tabs
 //	liveness.go  whether a roll is still running
-//	markers.go   the servers whose admin state a roll has set, which is all that a command of version 0.2.0 stores
+//	markers.go   the servers whose admin state a roll has set
 //	problems.go  health problems and notices
 //
 // That a roll is abandoned is not stored. Each node concludes it for itself, so it needs no leader of this version.

@@ -99,7 +99,7 @@ func (c *channel) chooseSender(ctx context.Context) bool {
 	return isSelf
 }
 
-// compareWith merges the ledgers of nodes, and returns the best sender among them and this one. Nodes of older versions do not respond.
+// compareWith merges the ledgers of nodes, and returns the best sender among them and this one.
 func (c *channel) compareWith(ctx context.Context, nodes []admin.Node) (best senderState, isSelf bool) {
 	c.mu.Lock()
 	best = c.stateLocked()

@@ -269,7 +269,7 @@ func (t *Tracker) usage() *clusterUsage {
 	return t.summed
 }
 
-// lacksUsage reports whether the usage of a live node is unknown: it runs an older release, or one of the two has just started.
+// lacksUsage reports whether the usage of a live node is unknown: it or this one has just started.
 func (t *Tracker) lacksUsage() bool {
 	return slices.ContainsFunc(t.cluster.OtherServingNodes(), func(id string) bool { return t.seen[id].encoded == nil })
 }
