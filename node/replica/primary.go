@@ -23,10 +23,9 @@ type (
 	updateAck struct {
 		Standby bool // set if rolling back the upgrade would make this process the primary again, so it needs all sticky sessions
 
-		Usage usageReport
-
 		// COMPAT(0.3.0): without ReportsUsage, a primary of 0.3.0 counts no server as idle.
 		ReportsUsage bool
+		Usage        usageReport
 	}
 )
 

@@ -9,7 +9,7 @@ import (
 
 func TestLogFormat(t *testing.T) {
 	t.Parallel()
-	const entry = `{"version":1,"id":"i","purges":[{"zone":"z","key":"Lw=="}],"confirmed":["a"]}`
+	const entry = `{"version":1,"id":"i","purges":[{"zone":"z","key":"Lw=="}],"confirmed":["a"],"current_keys":true}`
 	log := storetest.NewLog(t)
 	s := log.NewNode(nil)
 	storetest.Put(t, s, "purge/0000000000000009", entry)
