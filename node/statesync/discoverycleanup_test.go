@@ -116,6 +116,6 @@ func TestAnswerStaysWhileOneNodeMayUseIt(t *testing.T) {
 		nodes[3].awaitPeers(t, "11")
 		nodes[1].expectStored(t, (followerCleanupRounds+1)*cleanupInterval, "answer/app answer/other")
 		s.reload(t, nodes[3], s.conf(3, 3, resolver+static))
-		eventually(t, "only the answer that n2 uses", func() bool { return nodes[1].storedKinds() == "answer/other" })
+		nodes[1].expectStored(t, unusedAnswerTTL+2*cleanupInterval, "answer/other") // which n2 uses
 	})
 }
