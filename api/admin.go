@@ -60,7 +60,7 @@ func restoreEscapedSlashes(path []string, requestURI string) []string {
 	return sent[start:]
 }
 
-// serveAdmin serves the current version of weir's own API.
+// serveAdmin serves weir's own API.
 func (s *Server) serveAdmin(w http.ResponseWriter, r *admin.Request, path []string) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	a := s.adminService.Load()
@@ -79,13 +79,13 @@ func notReadyError() error {
 // MaxBodyBytes returns the largest body that the API at base, which has write=on or roles, accepts in r. Only a client that may
 // call an operation gets its larger limit.
 func (s *Server) MaxBodyBytes(r *http.Request, base string) int64 {
-	path := pathSegments(r.URL.Path, base)
+	path, isAdminPath := adminPath(pathSegments(r.URL.Path, base))
 	a := s.adminService.Load()
-	if a == nil || len(path) < 2 || path[0] != adminAPIName {
+	if a == nil || !isAdminPath {
 		return admin.MaxRequestBodyBytes
 	}
-	specs := a.Table.Specs() // the routes of version 1 that take large bodies have the same paths
-	i, _, err := admin.Find(specs, &admin.Request{Request: r, ResponseHeader: http.Header{}}, path[2:])
+	specs := a.Table.Specs()
+	i, _, err := admin.Find(specs, &admin.Request{Request: r, ResponseHeader: http.Header{}}, path)
 	if err != nil || specs[i].MaxBodyBytes == 0 || s.newRequest(r, http.Header{}, true).Permit(specs[i].Role, specs[i].Right) != nil {
 		return admin.MaxRequestBodyBytes
 	}

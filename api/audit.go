@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// audit records a request to the NGINX Plus API, and one to weir/1 that has not reached the admin.Table.
+// audit records a request to the NGINX Plus API.
 func (c *apiCall) audit(path []string, err error) {
 	switch {
 	case c.admin == nil:
@@ -21,13 +21,6 @@ func (c *apiCall) audit(path []string, err error) {
 	case isRead(c.r) || len(path) < 2:
 	case path[0] != adminAPIName:
 		c.auditPlusWrite(path[1:], err)
-	case err != nil:
-		path = path[2:]
-		if len(path) == 2 && path[0] == "releases" { // version 2 has the upstream in the body
-			c.request.Target = path[1]
-			path = path[:1]
-		}
-		c.admin.Table.AuditUnserved(c.request, path, err)
 	}
 }
 

@@ -5,5 +5,5 @@
 // Counters are local to the queried node, while changes are replicated to all nodes (edit.go).
 //
 // weir's own API has no handlers here: admin.go mounts the admin.Table at weir/2, and rights.go decides what a client may do.
-// compat.go mounts version 1. The balancer's Prometheus metrics are in metrics.go; each feature has its own.
+// The balancer's Prometheus metrics are in metrics.go; each feature has its own.
 package api

@@ -168,17 +168,6 @@ var (
 	}
 )
 
-// The deprecated metrics. Each has the same values as the metric that replaces it.
-var (
-	deprecatedInFlightRequests     = metricSpec{"weir_requests_in_work", deprecatedFor(inFlightRequestsMetric), nil}
-	deprecatedServerActiveRequests = metricSpec{"weir_upstream_server_requests_in_work", deprecatedFor(serverActiveRequests), serverActiveRequests.labels}
-)
-
-// deprecatedFor returns the help text of a deprecated metric.
-func deprecatedFor(replacement metricSpec) string {
-	return "Deprecated: use " + replacement.name + ". " + replacement.help
-}
-
 func (m *metricSpec) desc() *prometheus.Desc {
 	return prometheus.NewDesc(m.name, m.help, m.labels, nil)
 }
@@ -197,7 +186,6 @@ func (m *metricsCollector) Collect(out chan<- prometheus.Metric) {
 	c.emitGauge(openConnectionsMetric, float64(a.IdleConns), "idle")
 	c.emitCounter(requestsTotal, float64(a.Requests))
 	c.emitGauge(inFlightRequestsMetric, float64(a.RequestsInFlight))
-	c.emitGauge(deprecatedInFlightRequests, float64(a.RequestsInFlight))
 	c.collectTLSHandshakes(a.TLS)
 	for name, z := range a.Caches {
 		c.collectCache(name, z)

@@ -7,17 +7,11 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-func TestDeprecatedMetricsEqualTheirReplacements(t *testing.T) {
+func TestServerRequestsInFlight(t *testing.T) {
 	t.Parallel()
 	servers := serverSamples("app", []upstream.PeerStatus{{Addr: "10.0.0.1:80", ActiveRequests: 4}})
 	text := metricsText(func(w *metricsWriter) { writeServerTraffic(w, servers) })
-	for _, want := range []string{
-		`# HELP weir_upstream_server_requests_in_work Deprecated: use weir_upstream_server_requests_in_flight.`,
-		`weir_upstream_server_requests_in_flight{server="10.0.0.1:80",upstream="app"} 4`,
-		`weir_upstream_server_requests_in_work{server="10.0.0.1:80",upstream="app"} 4`,
-	} {
-		if !strings.Contains(text, want) {
-			t.Errorf("%s is not in\n%s", want, text)
-		}
+	if want := `weir_upstream_server_requests_in_flight{server="10.0.0.1:80",upstream="app"} 4`; !strings.Contains(text, want) {
+		t.Errorf("%s is not in\n%s", want, text)
 	}
 }

@@ -134,9 +134,7 @@ func writeServerTraffic(w *metricsWriter, servers []serverSample) {
 			w.sample(value(s), s.Addr, s.upstream)
 		}
 	}
-	inFlight := func(s serverSample) uint64 { return uint64(s.ActiveRequests) }
-	write(serverActiveRequests, gaugeType, inFlight)
-	write(deprecatedServerActiveRequests, gaugeType, inFlight)
+	write(serverActiveRequests, gaugeType, func(s serverSample) uint64 { return uint64(s.ActiveRequests) })
 	write(serverRequestsTotal, counterType, func(s serverSample) uint64 { return s.Requests })
 	write(serverFailsTotal, counterType, func(s serverSample) uint64 { return s.Fails })
 	write(serverUnavailableTotal, counterType, func(s serverSample) uint64 { return s.TimesDisabled })

@@ -48,10 +48,6 @@ func (s *Server) API(base string, write bool) http.Handler {
 			w.WriteHeader(status)
 			return
 		}
-		if stream, ok := resp.(admin.Stream); ok {
-			stream.ServeHTTP(w, r)
-			return
-		}
 		text, err := json.Marshal(resp)
 		if err != nil {
 			status = http.StatusInternalServerError
@@ -154,6 +150,10 @@ func (s *Server) Get(ctx context.Context, path string) (status int, resp any) {
 
 // dispatch finds the endpoint for a path and runs its handler.
 func (c *apiCall) dispatch(path []string, write bool) (resp any, err error) {
+	if len(path) > 1 && path[0] == adminAPIName { // Server.API has served the current version
+		return nil, errorf(http.StatusNotFound, "UnknownVersion", "version not found; use version %s of weir's API, at %s/%[1]s",
+			admin.Version, adminAPIName)
+	}
 	reads := isRead(c.r)
 	if !reads && !write {
 		return nil, errorf(http.StatusMethodNotAllowed, "MethodDisabled", "method disabled")
@@ -166,11 +166,7 @@ func (c *apiCall) dispatch(path []string, write bool) (resp any, err error) {
 	if len(path) == 0 {
 		return supportedVersions(), nil
 	}
-	if len(path) > 1 && path[0] == adminAPIName {
-		resp, err = c.serveVersion1(path[1:])
-	} else {
-		resp, err = c.servePlus(path)
-	}
+	resp, err = c.servePlus(path)
 	if err == nil && reads && c.r.URL.Query().Has("fields") {
 		return filterFields(resp, strings.Split(c.r.URL.Query().Get("fields"), ","))
 	}
@@ -234,9 +230,6 @@ func (c *apiCall) matchEndpoint(list []endpoint, path []string) *endpoint {
 // filterFields implements the "fields" parameter: it keeps only these members of an object, or of each object in a
 // collection. With an empty list it returns the names in the collection.
 func filterFields(resp any, fields []string) (any, error) {
-	if _, stream := resp.(http.Handler); stream {
-		return resp, nil
-	}
 	objects, isCollection := resp.(objectsByName)
 	if !isCollection {
 		return filterObjectFields(resp, fields)

@@ -134,7 +134,6 @@ func (t *traceBuffer) addImported(configured int, shared bool, traces []*Traced)
 		if o.Excluded == nil {
 			o.Excluded = []ExcludedServer{}
 		}
-		o.FillDerivedFields()
 		lists := traceListsOf(o.Kinds, time.Duration(o.WaitMS)*time.Millisecond, refusalListOf(o.Status, o.Layer))
 		t.add(configured, lists, &traceEntry{Traced: o, knownToOtherUpgradeProcess: shared})
 	}
@@ -235,21 +234,6 @@ type Traced struct {
 
 // IsSample reports whether the request was neither a failure nor slow nor asked for. Lists omit such traces by default.
 func (t *Traced) IsSample() bool { return len(t.Kinds) > 0 && t.Kinds[0].IsSample() }
-
-// FillDerivedFields completes a trace from an older version of weir, which has no Kinds, and only the class of each error.
-func (t *Traced) FillDerivedFields() {
-	if len(t.Kinds) > 0 {
-		return
-	}
-	t.Kinds = []TraceKind{TraceConfigured}
-	if t.Status >= 500 || len(t.Attempts) > 1 {
-		t.Kinds[0] = TraceFailed
-	}
-	for i := range t.Attempts {
-		a := &t.Attempts[i]
-		a.Message = cmp.Or(a.Message, a.Error)
-	}
-}
 
 // TracedAttempt records one upstream attempt. The time of a phase that was not reached is -1.
 type TracedAttempt struct {

@@ -102,8 +102,8 @@ func TestOverridesAndReset(t *testing.T) {
 	s.command("-s reload", 0, all...)
 	s.waitForLog("runtime change overrides the configuration: upstream app, server 127.0.0.1:2: admin state up")
 	s.command("status", 0, all...)
-	s.command("status --json", 0, `"overrides"`, `"weight=1"`)
-	s.command("upstream list app --json", 0, `"overrides"`, `"changeable"`)
+	s.command("status -o json", 0, `"overrides"`, `"weight=1"`)
+	s.command("upstream list app -o json", 0, `"overrides"`, `"changeable"`)
 	s.command("upstream list", 0, append(all, "127.0.0.1:5: max_conns=2 (inactive")...)
 	s.signal("stop")
 	s.waitForExit()
@@ -121,7 +121,7 @@ func TestOverridesAndReset(t *testing.T) {
 		t.Errorf("completion: %s", &out)
 	}
 	var reset struct{ Index int }
-	if err := json.Unmarshal([]byte(s.command("upstream reset app --json --why cleanup", 0)), &reset); err != nil {
+	if err := json.Unmarshal([]byte(s.command("upstream reset app -o json --reason cleanup", 0)), &reset); err != nil {
 		t.Fatal(err)
 	}
 	s.command("upstream list", 0, "127.0.0.1:2  down", "127.0.0.1:3  up", "!127.0.0.1:4", "!runtime change")
@@ -215,7 +215,7 @@ func TestCommandsWithBrokenConfiguration(t *testing.T) {
 		} {
 			writeFile(t, s.conf, broken)
 			s.command("status", 0, ": healthy", "the configuration file has an error")
-			s.command("upstream list --json", 0, "!weir:")
+			s.command("upstream list -o json", 0, "!weir:")
 			if err := os.Rename(s.log, s.log+".1"); err != nil {
 				t.Fatal(err)
 			}

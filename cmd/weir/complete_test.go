@@ -55,7 +55,7 @@ func TestCompletion(t *testing.T) {
 		{"|-", "-h -v -V -t -T -q -s -p -e -c -g"},
 		{"upstream |d", "drain down"},
 		{"upstream undo --socket SOCKET |", "43"},
-		{"upstream drain |--", "--socket --server --token-file --ca-file --pin --json --wait --until-idle --timeout " +
+		{"upstream drain |--", "--socket --server --token-file --ca-file --pin --wait --until-idle --timeout " +
 			"--ignore-node --all-upstreams --until-gone --request --reason"},
 		{"upstream drain --socket SOCKET |", "app fixed"},
 		{"upstream --socket SOCKET drain app 10.0.1.1:|8", "80"},

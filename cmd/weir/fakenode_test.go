@@ -7,11 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/rolls"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -31,6 +34,10 @@ func (o fakeNode) Status() monitor.Status {
 	at := time.Unix(0, 0)
 	s.Traffic = monitor.TrafficStatus{Accepted: 9, Active: 4, Idle: 3, Requests: 1000, InFlight: 1}
 	s.Certificates = []certs.Info{{File: "/etc/weir/shop.pem", Names: []string{"shop.example"}, NotBefore: at, NotAfter: at.AddDate(5000, 0, 0)}}
+	s.Upstreams = &servers.Counts{Total: 2, Servers: 4, ServersUp: 1}
+	if o.healthy {
+		s.Upstreams.Servers = 1
+	}
 	if o.standalone {
 		return s
 	}
@@ -79,7 +86,26 @@ func (o fakeNode) Status() monitor.Status {
 }
 
 func (o fakeNode) Health() monitor.Health {
-	return monitor.HealthFromStatus(time.Unix(0, 0), o.Status(), o.Members(), o.Upstreams(""))
+	h := monitor.Health{Coverage: admin.Coverage{Nodes: []string{"lb1"}, Missing: []admin.MissingNode{}}}
+	if o.healthy {
+		h.Healthy = true
+		h.Severity = admin.OK
+		return h
+	}
+	h.Severity = admin.Critical
+	h.Problems = []admin.Problem{
+		{
+			Severity:  admin.Critical,
+			Component: "certificate",
+			Since:     time.Unix(0, 0).UTC(),
+			Text:      "old.pem (a, b, c) has expired",
+			Action:    "replace the certificate",
+		},
+		{Severity: admin.Warning, Component: "cluster", Text: "node lb3 is unreachable", Cause: "no response", Action: "start weir"},
+		{Severity: admin.Warning, Component: "cluster", Text: "node lb4 is unreachable", Cause: "no response", Action: "start weir"},
+	}
+	h.Notices = []admin.Problem{{Severity: admin.Notice, Component: "upstream", Text: "app: 10.0.1.2:80 is draining"}}
+	return h
 }
 
 func (o fakeNode) Members() []members.Member {
@@ -280,6 +306,9 @@ func (o fakeNode) table() *admin.Table {
 	return controltest.NewTable(o,
 		controltest.Reply(monitor.HealthEndpoint, o.Health),
 		controltest.Reply(monitor.ActivityEndpoint, func() monitor.ClusterActivity { return monitor.ClusterActivity{} }),
+		controltest.Reply(rolls.ListEndpoint, func() []rollreport.Progress { return nil }),
+		controltest.Reply(servers.AllUsageEndpoint, func() []idle.UpstreamUsage { return nil }),
+		controltest.Reply(servers.UsageEndpoint, func() idle.UpstreamUsage { return idle.UpstreamUsage{} }),
 		controltest.Reply(servers.OverridesEndpoint, func() []servers.Override { return nil }),
 		controltest.Reply(lifecycle.ConfigEndpoint, func() lifecycle.ConfigIdentity { return lifecycle.ConfigIdentity{} }),
 	)

@@ -130,14 +130,14 @@ func TestKeyvalAndCacheCommandsStandalone(t *testing.T) {
 	s.expect("GET", "/uncached/but/a", "200 v2")
 	version.Store(1)
 
-	s.command("keyval set blocked 127.1.2.3/8 1 --ttl 1h --why scanner", 0, `set to "1" until`)
+	s.command("keyval set blocked 127.1.2.3/8 1 --ttl 1h --reason scanner", 0, `set to "1" until`)
 	s.expect("GET", "/a", "403")
 	blocked := s.lastKeyvalChange()
 	s.command("keyval list", 0, "127.0.0.0/8", "(none)")
 	s.command("keyval set blocked 127.0.0.0/8 2", 0)
 	s.command("keyval undo "+blocked, 1, "changed again")
 	s.command("keyval undo "+s.lastKeyvalChange(), 0)
-	s.command("keyval get blocked 127.0.0.0/8 --json", 0, `"value": "1"`)
+	s.command("keyval get blocked 127.0.0.0/8 -o json", 0, `"value": "1"`)
 	s.command("keyval undo "+blocked, 0)
 	s.expect("GET", "/a", "200")
 	s.command("keyval history blocked", 0, "scanner", "undo "+blocked)
@@ -175,7 +175,7 @@ func TestClusterOperations(t *testing.T) {
 	c := nodes[2]
 	options := func(i int) string { return fmt.Sprintf(" --node-name n%d --listen %s%[1]d --data DIR/data", i, subnet) }
 	var created setupResult
-	if err := json.Unmarshal([]byte(a.command("cluster init shop --json"+options(1), 0)), &created); err != nil {
+	if err := json.Unmarshal([]byte(a.command("cluster init shop -o json"+options(1), 0)), &created); err != nil {
 		t.Fatal(err)
 	}
 	a.command("cluster init", 1, "already belongs")

@@ -65,10 +65,10 @@ func TestViewerGroup(t *testing.T) {
 		s.commandAs(member, line, 1, want)
 	}
 	s.commandAs(member, "status --socket "+s.dir+"/data/control.sock", exitUnreachable, "Permission denied")
-	curl := exec.Command(program.Require(t, "curl"), "-s", "--unix-socket", s.dir+"/weir.control.sock", "http://weir/v1/backup")
+	curl := exec.Command(program.Require(t, "curl"), "-s", "--unix-socket", s.dir+"/weir.control.sock", "http://weir/v2/backup")
 	curl.SysProcAttr = &syscall.SysProcAttr{Credential: &member}
 	if out, err := curl.Output(); !strings.Contains(string(out), "needs the role admin") {
-		t.Errorf("version 1: %v, %s", err, out)
+		t.Errorf("curl: %v, %s", err, out)
 	}
 
 	if stderr, code := s.upgrade("--watch", "100ms"); code != 0 {

@@ -215,7 +215,7 @@ func startStickyCluster(t *testing.T, beforeInit func(first *instance)) (nodes [
 			continue
 		}
 		beforeInit(s)
-		if err := json.Unmarshal([]byte(s.command("cluster init shop --json"+options, 0)), &created); err != nil {
+		if err := json.Unmarshal([]byte(s.command("cluster init shop -o json"+options, 0)), &created); err != nil {
 			t.Fatal(err)
 		}
 	}

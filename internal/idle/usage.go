@@ -21,7 +21,7 @@ type UpstreamUsage struct {
 	ETag            string `json:"etag,omitempty"` // for If-Match; it covers the admin states in Servers
 	HasHealthChecks bool   `json:"has_health_checks,omitempty"`
 	HasDiscovery    bool   `json:"has_discovery,omitempty"` // DNS or a registry may withdraw a server, and list it again
-	Method          string `json:"method,omitempty"`        // the balancing method, such as "ip_hash"; version 0.2.0 omits it
+	Method          string `json:"method,omitempty"`        // the balancing method, such as "ip_hash"
 	Sticky          bool   `json:"sticky,omitempty"`        // sticky sessions are in effect
 	// RollAgesMS holds, by ID, the time since each recent "weir upstream roll" last asked for this document.
 	RollAgesMS map[string]int64 `json:"roll_ages_ms,omitempty"`
@@ -37,9 +37,6 @@ type StickyRequests struct {
 	WithSession    uint64 `json:"with_session"`
 	WithoutSession uint64 `json:"without_session"`
 }
-
-// IsFromOlderVersion reports whether the usage of one upstream comes from version 0.2.0, which reports no Counts and no OtherAddress.
-func (u *UpstreamUsage) IsFromOlderVersion() bool { return u.Method == "" }
 
 // DrainedWithReason returns the reason of the admin state of an address that drains only because the other address of its backend does.
 func DrainedWithReason(address string) string { return "drained with " + address }

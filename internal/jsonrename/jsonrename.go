@@ -6,20 +6,16 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 )
 
-// Names returns the other JSON name of a field of the struct type owner. It returns "" if the field keeps its name, and
-// Omit if the other format lacks it. A nil Names renames nothing.
+// Names returns the other JSON name of a field of the struct type owner. It returns "" if the field keeps its name. A nil Names
+// renames nothing.
 //
 // Only static types are followed: the fields of a value in an interface keep their names.
 type Names func(owner reflect.Type, field reflect.StructField) string
-
-// Omit is the name of a field that the other format lacks.
-const Omit = "-"
 
 // Wire names the fields of stored and node-to-node formats: a tag such as `wire:"why"` overrides the json tag.
 var Wire Names = func(_ reflect.Type, field reflect.StructField) string { return field.Tag.Get("wire") }
@@ -109,19 +105,9 @@ func (n Names) Unmarshal(text []byte, into any) error {
 // Restore replaces the other names in text, a value of type t, with those of the json tags. It returns invalid JSON unchanged,
 // for the decoder to report. A member that has the json tag's name of a renamed field is unknown in the other format, and is dropped.
 func (n Names) Restore(text []byte, t reflect.Type) []byte {
-	restored, _ := n.RestoreStrictly(text, t)
-	return restored
-}
-
-// RestoreStrictly is like Restore, but also returns an error if it has dropped a member.
-func (n Names) RestoreStrictly(text []byte, t reflect.Type) ([]byte, error) {
 	r := n.newRewriter(true)
 	if !r.isRenamed(t) || !json.Valid(text) {
-		return text, nil
+		return text
 	}
-	restored := r.rewrite(text, t)
-	if r.foreign != "" {
-		return restored, fmt.Errorf("json: unknown field %q", r.foreign)
-	}
-	return restored, nil
+	return r.rewrite(text, t)
 }

@@ -10,7 +10,6 @@ import (
 type change struct {
 	Reason  string `json:"reason,omitempty" wire:"why"`
 	Failure string `json:"failure,omitempty" wire:"reason"`
-	Added   string `json:"added,omitempty" wire:"-"`
 }
 
 type document struct {
@@ -30,7 +29,7 @@ func TestRenamesAtEveryDepthAndKeepsOrder(t *testing.T) {
 	d := document{
 		change: change{Reason: "<a>", Failure: "b"},
 		Plain:  struct{ Reason string }{"c"},
-		List:   []*change{{Reason: "d"}, nil, {Added: "omitted"}},
+		List:   []*change{{Reason: "d"}, nil, {}},
 		ByName: map[string]change{"reason": {Reason: "e"}},
 		Next:   &document{change: change{Reason: "f"}},
 		Number: math.MaxUint64,
@@ -40,7 +39,6 @@ func TestRenamesAtEveryDepthAndKeepsOrder(t *testing.T) {
 		t.Fatalf("got %s, %v; want %s", text, err, wireText)
 	}
 	var decoded document
-	d.List[2].Added = ""
 	if err := Wire.Unmarshal(text, &decoded); err != nil || !reflect.DeepEqual(decoded, d) {
 		t.Errorf("got %+v, %v; want %+v", decoded, err, d)
 	}

@@ -13,7 +13,6 @@ type rewriter struct {
 	restore bool // replace the other names with those of the json tags, not the reverse
 	fields  map[reflect.Type][]Field
 	renamed map[reflect.Type]bool
-	foreign string // while restoring: a dropped member, whose name only the json tags have
 }
 
 func (n Names) newRewriter(restore bool) *rewriter {
@@ -91,7 +90,7 @@ func (r *rewriter) appendValue(out []byte, in *scanner, t reflect.Type) []byte {
 	return append(bytes.TrimSuffix(out, []byte(",")), closing)
 }
 
-// appendMember appends the next member of a map or struct, and a comma, unless the member is omitted.
+// appendMember appends the next member of a map or struct, and a comma, unless the member is dropped.
 func (r *rewriter) appendMember(out []byte, in *scanner, container reflect.Type) []byte {
 	quoted := in.value()
 	in.consume(':')
@@ -99,11 +98,7 @@ func (r *rewriter) appendMember(out []byte, in *scanner, container reflect.Type)
 	if container.Kind() == reflect.Map {
 		t = container.Elem()
 	} else if f := r.findField(container, quoted); f != nil {
-		isForeign := r.restore && !strings.EqualFold(f.OtherName, unquote(quoted))
-		if isForeign {
-			r.foreign = unquote(quoted)
-		}
-		if isForeign || f.OtherName == Omit {
+		if r.restore && !strings.EqualFold(f.OtherName, unquote(quoted)) { // only the json tag has this name
 			in.value()
 			return out
 		}
@@ -124,7 +119,7 @@ func (r *rewriter) findField(owner reflect.Type, quoted []byte) *Field {
 	list := r.fieldsOf(owner)
 	i := -1
 	if r.restore {
-		i = slices.IndexFunc(list, func(f Field) bool { return f.OtherName != Omit && strings.EqualFold(f.OtherName, name) })
+		i = slices.IndexFunc(list, func(f Field) bool { return strings.EqualFold(f.OtherName, name) })
 	}
 	if i < 0 {
 		i = slices.IndexFunc(list, func(f Field) bool { return f.Name == name || (r.restore && strings.EqualFold(f.Name, name)) })

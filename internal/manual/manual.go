@@ -17,8 +17,6 @@ const ContentsPage = "README"
 // Manual is a set of pages.
 type Manual struct {
 	Pages []*Page
-
-	moved map[string]string // from movedFile
 }
 
 // Page is one Markdown file.
@@ -54,10 +52,6 @@ func Load(files fs.FS) (*Manual, error) {
 		m.Pages = append(m.Pages, parsePage(name, string(text)))
 		return nil
 	})
-	if err != nil {
-		return nil, fmt.Errorf("reading the manual: %w", err)
-	}
-	m.moved, err = loadMoved(files)
 	if err != nil {
 		return nil, fmt.Errorf("reading the manual: %w", err)
 	}

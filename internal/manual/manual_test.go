@@ -104,14 +104,6 @@ func TestSearchCompletesAndOmitsWords(t *testing.T) {
 	}
 }
 
-func TestLoadRejectsMalformedMovedFile(t *testing.T) {
-	t.Parallel()
-	_, err := Load(fstest.MapFS{movedFile: {Data: []byte("# comment\n\nguides/a\n")}})
-	if err == nil || !strings.Contains(err.Error(), `"guides/a"`) {
-		t.Errorf("got %v, want an error about guides/a", err)
-	}
-}
-
 // samplePage has a tilde for each backquote.
 const samplePage = `# Title
 

@@ -70,7 +70,6 @@ type fakeCluster struct {
 	revision       int
 	unknown        []string
 	hasNoChecks    bool
-	isOlder        bool // version 0.2.0
 	refusesReports bool
 	method         string
 	isNotSticky    bool
@@ -134,13 +133,11 @@ func (f *fakeCluster) Usage(ctx context.Context, upstream, server, rollID string
 		f.onPoll()
 	}
 	u := idle.UpstreamUsage{Name: upstream, ETag: strconv.Itoa(f.revision), HasHealthChecks: !f.hasNoChecks, RollAgesMS: map[string]int64{}}
-	if !f.isOlder {
-		u.Method = f.method
-		u.Sticky = !f.isNotSticky
-		u.HasDiscovery = true
-		u.NodeStickyMisses = map[string]map[string]uint64{"lb1": maps.Clone(f.misses)}
-		u.LatencyBoundsMS = []int64{50, 250, 1000}
-	}
+	u.Method = f.method
+	u.Sticky = !f.isNotSticky
+	u.HasDiscovery = true
+	u.NodeStickyMisses = map[string]map[string]uint64{"lb1": maps.Clone(f.misses)}
+	u.LatencyBoundsMS = []int64{50, 250, 1000}
 	if rollID != "" {
 		f.rollSeenAt[rollID] = time.Now()
 	}
@@ -199,10 +196,8 @@ func (f *fakeCluster) usageOf(s *fakeServer) idle.ServerUsage {
 		view.PassedCheckAgeMS = new(time.Since(checkedAt).Milliseconds())
 	}
 	withCounts := view
-	if !f.isOlder {
-		usage.OtherAddress = s.otherAddress
-		withCounts.Counts = new(s.counts)
-	}
+	usage.OtherAddress = s.otherAddress
+	withCounts.Counts = new(s.counts)
 	usage.Nodes = map[string]idle.NodeView{"lb1": withCounts, "lb3": view}
 	return usage
 }
@@ -251,7 +246,7 @@ func (f *fakeCluster) LastReport(context.Context, string) (rollreport.Report, er
 func (f *fakeCluster) PutReport(_ context.Context, _ string, report rollreport.Report) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.isOlder || f.refusesReports {
+	if f.refusesReports {
 		return errors.New("refused")
 	}
 	if err := report.Validate(); err != nil {

@@ -334,12 +334,6 @@ func (j *job) restore(ctx context.Context, v *snapshot) error {
 		case isReplaced && j.isHeldByOtherJob(m.target):
 		case isMarked(s) && (isReplaced || !isPresent(s)): // its address must not be drained if it returns
 			return j.setAdminState(ctx, v, m.target, AdminState{State: "none"})
-		case s == nil && m.wasClaimed: // an older version does not list it
-			err := j.setAdminState(ctx, v, m.target, AdminState{State: "none"})
-			if isTemporary(err) || errors.Is(err, errUsageOutdated) {
-				return err
-			}
-			m.wasClaimed = false
 		case j.holds(v, m):
 			return j.setAdminState(ctx, v, m.target, markerOf(s).former)
 		}

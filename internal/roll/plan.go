@@ -18,9 +18,6 @@ func (r *roller) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if option := r.optionForNewerVersion(); option != "" && v.upstreams[0].IsFromOlderVersion() {
-		return fmt.Errorf(`nothing was changed: the running weir is an older version that lacks %s; run "weir upgrade" first`, option)
-	}
 	r.last, err = r.cluster.LastReport(ctx, r.Upstream)
 	if err != nil && r.Resume {
 		return fmt.Errorf("nothing was changed: --resume cannot read the last roll: %w", err)
@@ -44,23 +41,6 @@ func (r *roller) plan(ctx context.Context) error {
 	r.planned = v
 	r.printWarnings(v)
 	return nil
-}
-
-// optionForNewerVersion returns an option with which the roll would not do what it says on version 0.2.0, or "".
-func (r *roller) optionForNewerVersion() string {
-	switch {
-	case r.Resume:
-		return "--resume"
-	case r.CloseAfter != nil:
-		return "--close-after"
-	case r.Watch.Minimum > 0:
-		return "--watch"
-	case r.Watch.LatencyRatio > 0:
-		return "--latency-ratio"
-	case r.Watch.Rejections:
-		return "--watch-4xx"
-	}
-	return ""
 }
 
 // coverOtherUpstreams adds the upstreams that have an address of one of the named upstream's units.

@@ -47,7 +47,6 @@ func runCases(t *testing.T, cases map[string]rollCase) {
 func TestRollRestartsIdleServers(t *testing.T) {
 	runCases(t, map[string]rollCase{
 		"health checks":   {restarts: "a b c", output: "!warning", report: "succeeded: a=restarted b=restarted c=restarted"},
-		"older version":   {prepare: func(f *fakeCluster, _ *Options) { f.isOlder = true }, restarts: "a b c"},
 		"reports refused": {prepare: func(f *fakeCluster, _ *Options) { f.refusesReports = true }, restarts: "a b c"},
 		"ignored node": {
 			prepare: func(f *fakeCluster, o *Options) {
@@ -444,10 +443,6 @@ func TestCloseAfterMovesOpenTabs(t *testing.T) {
 	runCases(t, map[string]rollCase{
 		// The polls of a end only when it is down, which is less than the idle time before the command.
 		"emptiest first": {prepare: closeAfter, restarts: "c b a!", output: "b: not idle after 2m0s, moving its clients"},
-		"older version": {
-			prepare: func(f *fakeCluster, o *Options) { closeAfter(f, o); f.isOlder = true },
-			err:     "nothing was changed: the running weir is an older version that lacks --close-after",
-		},
 		"reports refused": {
 			prepare: func(f *fakeCluster, o *Options) { closeAfter(f, o); f.refusesReports = true },
 			err:     "nothing was changed: --close-after needs",

@@ -156,18 +156,16 @@ func (t *Table) call(route *Route, r *Request, params Params) (response any, err
 	return t.run(route, r, params)
 }
 
-// AuditUnserved audits a request that has ended with err before it reached its operation. path is as for Find.
-func (t *Table) AuditUnserved(r *Request, path []string, err error) {
-	specs := t.Specs()
-	i, params, findErr := Find(specs, &Request{Request: r.Request, ResponseHeader: http.Header{}}, path)
+// auditUnserved audits a request that has ended with err before it reached its operation.
+func (t *Table) auditUnserved(route *Route, r *Request, params Params, err error) {
 	switch {
-	case findErr != nil || r.audit.isRecorded || t.auditor == nil:
-	case specs[i].Action == "":
-		t.AuditRefusedRead(r, specs[i].Path, cmp.Or(r.Caller.Rejection, err))
+	case t.auditor == nil:
+	case route.Action == "":
+		t.AuditRefusedRead(r, route.Path, cmp.Or(r.Caller.Rejection, err))
 	default:
 		params["reason"] = r.URL.Query().Get("reason")
-		t.beginAudit(&t.routes[i], r, params)
-		r.endAudit(&t.routes[i], err)
+		t.beginAudit(route, r, params)
+		r.endAudit(route, err)
 	}
 }
 
@@ -263,5 +261,5 @@ func (r *Request) endAudit(route *Route, err error) {
 // mayReadBodyForAudit reports whether the body of a request that is not handled is worth reading, to name its target.
 func (r *Request) mayReadBodyForAudit() bool {
 	isSmall := r.ContentLength > 0 && r.ContentLength <= MaxRequestBodyBytes
-	return r.Caller.Rejection == nil && (isSmall || r.DecodedBody != nil)
+	return r.Caller.Rejection == nil && isSmall
 }

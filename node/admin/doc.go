@@ -14,11 +14,11 @@
 //	openapi.go   the OpenAPI document of the table
 //	env.go       Env, which gives features the cluster and the balancer
 //	write.go     catches up, proposes a change, and explains a missing quorum
-//	nodes.go     the nodes of the cluster; query.go queries all of them
+//	nodes.go     the nodes of the cluster; query.go queries all of them, and forward.go the HTTP API of one
 //	problem.go   health problems
 //
 // # Names
 //
 // The json tags of all documents are the standard names of API version 2. Where a stored or node-to-node format has another
-// name, a wire tag holds it (package jsonrename). The names of version 1 are in package compat.
+// name, a wire tag holds it (package jsonrename).
 package admin

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
-
-	"github.com/weir-lb/weir/internal/jsonrename"
 )
 
 // Object is a JSON object in an OpenAPI document.
@@ -25,17 +23,23 @@ func (t *Table) handleOpenAPI(r *Request, _ None) (Object, error) {
 		paths[path][strings.ToLower(spec.Method)] = describeRoute(&spec, schemas)
 	}
 	token := Object{"type": "http", "scheme": "bearer", "description": `An API token from "weir token create"`}
-	document := OpenAPIDocument(r, Object{"title": "weir admin API", "version": Version}, paths)
-	document["components"] = Object{"schemas": schemas.components, "securitySchemes": Object{"token": token}}
+	base := strings.TrimSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/openapi")
+	document := Object{
+		"openapi":    "3.0.3",
+		"info":       Object{"title": "weir admin API", "version": Version},
+		"servers":    []Object{{"url": base}},
+		"paths":      paths,
+		"components": Object{"schemas": schemas.components, "securitySchemes": Object{"token": token}},
+	}
 	if r.Caller.Source != SourceSocket { // the socket takes no token
 		document["security"] = []Object{{"token": []string{}}, {}} // some api locations need none
 	}
 	return document, nil
 }
 
-// describeRoute describes an operation of the current version.
+// describeRoute describes an operation.
 func describeRoute(spec *Spec, schemas *schemaBuilder) Object {
-	operation := describeOperation(spec, schemas, reflect.TypeFor[ErrorBody]())
+	operation := describeOperation(spec, schemas)
 	operation["operationId"] = operationID(spec)
 	operation["tags"] = []string{cmp.Or(strings.Split(spec.Path, "/")[1], "index")}
 	operation["x-weir-role"] = spec.Role
@@ -98,24 +102,14 @@ func describeHeader(description string) Object {
 
 func successStatus(spec *Spec) string { return strconv.Itoa(cmp.Or(spec.SuccessStatus, http.StatusOK)) }
 
-// OpenAPIDocument returns the document that responds to r.
-func OpenAPIDocument(r *Request, info Object, paths map[string]Object) Object {
-	base := strings.TrimSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/openapi")
-	return Object{"openapi": "3.0.3", "info": info, "servers": []Object{{"url": base}}, "paths": paths}
-}
-
-// OpenAPIOperation describes the parameters and the responses of an operation, with inline schemas that allow no further field.
-func OpenAPIOperation(spec *Spec, names jsonrename.Names, errorBody reflect.Type) Object {
-	return describeOperation(spec, &schemaBuilder{fieldNames: names}, errorBody)
-}
-
-func describeOperation(spec *Spec, schemas *schemaBuilder, errorBody reflect.Type) Object {
+// describeOperation describes the parameters and the responses of an operation.
+func describeOperation(spec *Spec, schemas *schemaBuilder) Object {
 	success := successStatus(spec)
 	operation := Object{
 		"summary": spec.Summary,
 		"responses": Object{
 			success:   Object{"description": spec.Summary, "content": schemas.contentOf(spec.Response, true)},
-			"default": Object{"description": "Error", "content": schemas.contentOf(errorBody, true)},
+			"default": Object{"description": "Error", "content": schemas.contentOf(reflect.TypeFor[ErrorBody](), true)},
 		},
 	}
 	var parameters []Object

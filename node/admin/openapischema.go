@@ -16,8 +16,7 @@ import (
 
 // schemaBuilder derives the schemas of an OpenAPI document from Go types.
 type schemaBuilder struct {
-	fieldNames     jsonrename.Names
-	components     Object // the named schemas; nil for version 1
+	components     Object // the named schemas
 	componentNames map[schemaKey]string
 }
 
@@ -27,13 +26,10 @@ type schemaKey struct {
 	isResponse, isNullable bool
 }
 
-// isFrozen reports whether the document is that of version 1, which never changes.
-func (b *schemaBuilder) isFrozen() bool { return b.components == nil }
-
 // isComponent reports whether t gets a named schema.
-func (b *schemaBuilder) isComponent(t reflect.Type) bool {
+func isComponent(t reflect.Type) bool {
 	isObject := t.Kind() == reflect.Struct && !t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-	return isObject && t.Name() != "" && !b.isFrozen()
+	return isObject && t.Name() != ""
 }
 
 // referenceTo returns a reference to a named schema, which it adds on first use.
@@ -81,13 +77,13 @@ func (b *schemaBuilder) contentOf(t reflect.Type, isResponse bool) Object {
 func (b *schemaBuilder) schemaOf(t reflect.Type, isResponse bool) Object {
 	switch {
 	case t.Kind() == reflect.Pointer:
-		if b.isComponent(t.Elem()) {
+		if isComponent(t.Elem()) {
 			return b.referenceTo(schemaKey{goType: t.Elem(), isResponse: isResponse, isNullable: true})
 		}
 		schema := b.schemaOf(t.Elem(), isResponse)
 		schema["nullable"] = true
 		return schema
-	case b.isComponent(t):
+	case isComponent(t):
 		return b.referenceTo(schemaKey{goType: t, isResponse: isResponse})
 	case t == reflect.TypeFor[time.Time]():
 		return Object{"type": "string", "format": "date-time"}
@@ -110,38 +106,27 @@ func (b *schemaBuilder) schemaOf(t reflect.Type, isResponse bool) Object {
 	case reflect.Bool:
 		return Object{"type": "boolean"}
 	case reflect.Float32, reflect.Float64:
-		return b.numberSchema("number", "double")
+		return Object{"type": "number", "format": "double"}
 	}
-	return b.numberSchema("integer", "int64")
-}
-
-// numberSchema states the format, because generators otherwise choose 32 bits.
-func (b *schemaBuilder) numberSchema(kind, format string) Object {
-	if b.isFrozen() {
-		return Object{"type": kind}
-	}
-	return Object{"type": kind, "format": format}
+	return Object{"type": "integer", "format": "int64"} // without a format, generators choose 32 bits
 }
 
 func (b *schemaBuilder) structSchemaOf(t reflect.Type, isResponse bool) Object {
 	properties := Object{}
 	var required []string
-	for _, f := range b.fieldNames.Fields(t) {
-		if f.OtherName == jsonrename.Omit {
-			continue
-		}
+	for _, f := range jsonrename.Names(nil).Fields(t) {
 		isOptional := strings.Contains(f.Options, "omit")
 		isNeverNull := isResponse && isOptional && f.Type.Kind() == reflect.Pointer
-		if isNeverNull && !b.isFrozen() {
+		if isNeverNull {
 			f.Type = f.Type.Elem()
 		}
-		properties[f.OtherName] = b.schemaOf(f.Type, isResponse)
+		properties[f.Name] = b.schemaOf(f.Type, isResponse)
 		if isResponse && !isOptional {
-			required = append(required, f.OtherName)
+			required = append(required, f.Name)
 		}
 	}
 	schema := Object{"type": "object", "properties": properties}
-	if !isResponse || b.isFrozen() { // weir rejects unknown fields, but its responses may gain some
+	if !isResponse { // weir rejects unknown fields, but its responses may gain some
 		schema["additionalProperties"] = false
 	}
 	if required != nil {

@@ -79,6 +79,9 @@ func (p Params) AddQuery(query string, names []string) error {
 		return Errorf(BadRequest, "invalid query string: %v", err)
 	}
 	for name, list := range values {
+		if name == "default" && list[0] == "v1" {
+			return Errorf(BadRequest, `unknown query parameter "default"; use kind=failed to list only failed requests`)
+		}
 		if !slices.Contains(names, name) {
 			return Errorf(BadRequest, "unknown query parameter %q", name)
 		}

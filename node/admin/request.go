@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/jsonrename"
 )
 
 // Request is a request to the admin API, from the control socket or over HTTP.
@@ -27,11 +25,6 @@ type Request struct {
 	Actor          string // the caller, for logs and the change history
 	Caller         Caller
 	Authorize      func(Right) error // the limits of an api location; nil if only Caller.Role counts
-
-	// Names, if not nil, are the field names of the request and response bodies.
-	Names jsonrename.Names
-	// DecodedBody, if not nil, is used instead of the request body. It must have the operation's type.
-	DecodedBody any
 
 	// The table sets these fields before it calls the handler.
 	Params Params
@@ -144,10 +137,6 @@ func (r *Request) readBody(into any) error {
 	if _, none := into.(*None); none {
 		return nil
 	}
-	if r.DecodedBody != nil {
-		reflect.ValueOf(into).Elem().Set(reflect.ValueOf(r.DecodedBody))
-		return nil
-	}
 	text, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, r.spec.BodyLimit()))
 	if errors.As(err, new(*http.MaxBytesError)) {
 		return Errorf(TooLarge, "request body is larger than %d bytes", r.spec.BodyLimit())
@@ -159,19 +148,15 @@ func (r *Request) readBody(into any) error {
 		*file = text
 		return nil
 	}
-	if err := DecodeJSON(text, r.Names, into); err != nil {
+	if err := DecodeJSON(text, into); err != nil {
 		return Errorf(BadRequest, "%s: %v", invalidJSON, err)
 	}
 	return nil
 }
 
-// DecodeJSON decodes one JSON value and rejects unknown fields. names may be nil.
-func DecodeJSON(text []byte, names jsonrename.Names, into any) error {
+// DecodeJSON decodes one JSON value and rejects unknown fields.
+func DecodeJSON(text []byte, into any) error {
 	text, err := config.NormalizeJSON(text)
-	if err != nil {
-		return err
-	}
-	text, err = names.RestoreStrictly(text, reflect.TypeOf(into))
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func (r *Request) Respond(w http.ResponseWriter, response any, err error) {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
 	encoder.SetEscapeHTML(false)
-	if encoder.Encode(r.Names.Value(response)) != nil {
+	if encoder.Encode(response) != nil {
 		status = http.StatusInternalServerError
 	}
 	w.Header().Set("Content-Type", "application/json")

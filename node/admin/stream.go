@@ -20,7 +20,6 @@ type Update struct {
 type Stream struct {
 	Updates <-chan []Update // the response ends when the channel is closed
 	Close   func()
-	Convert func(Update) Update // if not nil, it is applied to each update
 
 	hasValidCredentials func() bool // nil if the client has neither a token nor a session
 }
@@ -58,9 +57,6 @@ func (s Stream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (s Stream) format(updates []Update) (text []byte) {
 	for _, u := range updates {
-		if s.Convert != nil {
-			u = s.Convert(u)
-		}
 		if data, err := json.Marshal(u.Data); err == nil {
 			text = fmt.Appendf(text, "event: %s\nid: %d\ndata: %s\n\n", u.Name, time.Now().UnixMilli(), data)
 		}

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -146,18 +147,10 @@ func (t *Table) Serve(r *Request, path []string) (any, error) {
 		return nil, cmp.Or(r.Caller.Rejection, err)
 	}
 	route := &t.routes[i]
+	pathParams := maps.Clone(params)
 	if err := params.AddQuery(r.URL.RawQuery, route.QueryParams()); err != nil {
-		t.AuditUnserved(r, path, err)
+		t.auditUnserved(route, r, pathParams, err)
 		return nil, cmp.Or(r.Caller.Rejection, err)
-	}
-	return t.call(route, r, params)
-}
-
-// Call runs an operation for the caller of r, with other parameters than those in its URL.
-func (t *Table) Call(spec Spec, r *Request, params Params) (any, error) {
-	route := t.routeOf(&spec)
-	if route == nil {
-		return nil, Errorf(NotFound, "the API has no endpoint %q", r.URL.Path)
 	}
 	return t.call(route, r, params)
 }

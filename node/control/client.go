@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"regexp"
 	"syscall"
 	"time"
 
@@ -18,7 +19,6 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/runas"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/admin/compat"
 )
 
 // Client sends requests to a node's control socket, or over the network. A request fails with an *admin.Error if the node rejects
@@ -71,26 +71,6 @@ func (e *UnreachableError) Error() string {
 // Unwrap returns the cause.
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// IsUnsupported reports whether err means that the running weir is too old to support the request.
-func IsUnsupported(err error) bool { return admin.CodeOf(err) == admin.NotFound }
-
-// protocol is a version of the control socket's protocol, as a client uses it.
-type protocol interface {
-	Target(spec admin.Spec, params admin.Params) (string, error)
-	RequestIDHeader() string
-	Marshal(body any) ([]byte, error)
-	Unmarshal(text []byte, into any) error
-}
-
-type currentProtocol struct{}
-
-func (currentProtocol) Target(spec admin.Spec, params admin.Params) (string, error) {
-	return "/" + socketVersion + params.Target(spec.Path), nil
-}
-func (currentProtocol) RequestIDHeader() string               { return admin.HeaderRequestID }
-func (currentProtocol) Marshal(body any) ([]byte, error)      { return json.Marshal(body) }
-func (currentProtocol) Unmarshal(text []byte, into any) error { return json.Unmarshal(text, into) }
-
 // call is one operation with its arguments.
 type call struct {
 	spec           admin.Spec
@@ -113,8 +93,7 @@ func (c *call) outcomeUnknown(cause error) error {
 	return unknown
 }
 
-// Do implements admin.Client. If the weir on the socket is older than the command, as before an upgrade, it uses version 1 of the
-// protocol. If a change was sent but no response arrived, its outcome is unknown.
+// Do implements admin.Client. If a change was sent but no response arrived, its outcome is unknown.
 func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, body, response any) error {
 	request := &call{
 		spec:      spec,
@@ -125,16 +104,29 @@ func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, b
 		response:  response,
 	}
 	if c.Remote != nil {
-		return c.Remote.do(ctx, request)
+		return explainVersionMismatch(c.Remote.do(ctx, request))
 	}
-	err := c.send(ctx, currentProtocol{}, request)
-	if admin.CodeOf(err) == admin.UnsupportedVersion {
-		err = c.send(ctx, compat.SocketClient{}, request)
-	}
+	err := explainVersionMismatch(c.send(ctx, request))
 	if err == nil || !request.isChange() || admin.CodeOf(err) != "" || errors.As(err, new(*UnreachableError)) {
 		return err
 	}
 	return request.outcomeUnknown(err)
+}
+
+// unknownNameText matches the errors for a route, a field or a query parameter that the node does not have.
+var unknownNameText = regexp.MustCompile(`^(the API has no endpoint|unknown query parameter|.*json: unknown field) "`)
+
+// explainVersionMismatch rewords the error of a node that does not know a request. The command is newer than the running weir between
+// the installation of a binary and the upgrade.
+func explainVersionMismatch(err error) error {
+	switch code := admin.CodeOf(err); {
+	case code == admin.UnsupportedVersion:
+		return admin.Errorf(code, "the running weir is too old for this command: it lacks version %s of the API; "+
+			"stop weir on all nodes, install this version, and start them", admin.Version)
+	case (code == admin.NotFound || code == admin.BadRequest) && unknownNameText.MatchString(err.Error()):
+		return admin.Errorf(code, "%v; if the running weir is older than this command, upgrade it first", err)
+	}
+	return err
 }
 
 // withOptions returns a copy of params, with those that the client's fields stand for.
@@ -169,8 +161,8 @@ func (c *Client) IsResponsive(timeout time.Duration) bool {
 	return err == nil || ctx.Err() == nil || errors.As(err, new(*UnreachableError))
 }
 
-func (c *Client) send(ctx context.Context, p protocol, request *call) error {
-	r, err := request.encode(ctx, p, "http://weir")
+func (c *Client) send(ctx context.Context, request *call) error {
+	r, err := request.encode(ctx, "http://weir/"+socketVersion)
 	if err != nil {
 		return err
 	}
@@ -184,31 +176,29 @@ func (c *Client) send(ctx context.Context, p protocol, request *call) error {
 	if err != nil {
 		return err
 	}
-	return request.decode(p, response)
+	return request.decode(response)
 }
 
-func (c *call) encode(ctx context.Context, p protocol, baseURL string) (*http.Request, error) {
-	target, err := p.Target(c.spec, c.params)
-	if err != nil {
-		return nil, err
-	}
+// encode returns the HTTP request. baseURL ends in the version of the API.
+func (c *call) encode(ctx context.Context, baseURL string) (*http.Request, error) {
 	var text []byte
+	var err error
 	switch body := c.body.(type) {
 	case admin.None:
 	case admin.File:
 		text = body
 	default:
-		text, err = p.Marshal(body)
+		text, err = json.Marshal(body)
 		if err != nil {
 			return nil, err
 		}
 	}
-	r, err := http.NewRequestWithContext(ctx, c.spec.Method, baseURL+target, bytes.NewReader(text))
+	r, err := http.NewRequestWithContext(ctx, c.spec.Method, baseURL+c.params.Target(c.spec.Path), bytes.NewReader(text))
 	if err != nil {
 		return nil, err
 	}
 	if c.spec.Mode == admin.Write {
-		r.Header.Set(p.RequestIDHeader(), c.requestID)
+		r.Header.Set(admin.HeaderRequestID, c.requestID)
 	}
 	if c.ifMatch != "" {
 		r.Header.Set("If-Match", `"`+c.ifMatch+`"`)
@@ -233,7 +223,7 @@ func (c *call) readResponse(response *http.Response) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(response.Body, limit))
 }
 
-func (c *call) decode(p protocol, response *http.Response) error {
+func (c *call) decode(response *http.Response) error {
 	text, err := c.readResponse(response)
 	if err != nil {
 		return err
@@ -244,10 +234,10 @@ func (c *call) decode(p protocol, response *http.Response) error {
 		return nil
 	}
 	if success {
-		return p.Unmarshal(text, c.response)
+		return json.Unmarshal(text, c.response)
 	}
 	var failure admin.ErrorBody
-	if err := p.Unmarshal(text, &failure); err != nil || failure.Error == nil {
+	if err := json.Unmarshal(text, &failure); err != nil || failure.Error == nil {
 		return fmt.Errorf("unexpected response from the control socket: %s: %q", response.Status, text)
 	}
 	return failure.Error

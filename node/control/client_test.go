@@ -1,15 +1,10 @@
 package control_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -28,67 +23,6 @@ import (
 func TestClient(t *testing.T) {
 	t.Parallel()
 	path, node, _ := serveFake(t)
-	checkClient(t, path, node)
-}
-
-// The command line is newer than the running weir between the installation of a binary and the upgrade.
-func TestClientOfWeirWithOnlyVersion1(t *testing.T) {
-	t.Parallel()
-	path, node, _ := serveFake(t)
-	old := serveOnlyVersion1(t, path)
-	checkClient(t, old, node)
-
-	c := controltest.NewClient(old)
-	if list, err := c.Members(t.Context()); err != nil || list[0].State != "up" || list[0].Role != admin.RoleLeader {
-		t.Errorf("%+v, %v", list, err)
-	}
-	node.takeCalls()
-	c.Reason = "new disk"
-	if _, err := c.EditServer(t.Context(), "a", "b", servers.ServerEdit{AdminState: new("drain"), Reason: "x"}); err != nil {
-		t.Error(err)
-	}
-	if calls := node.takeCalls(); !slices.Equal(calls, []string{`edit in "a": b [], order drain "x", timeout -1ns`}) {
-		t.Errorf("%q", calls)
-	}
-	if _, err := servers.SearchEndpoint.Call(t.Context(), c, nil); !control.IsUnsupported(err) {
-		t.Errorf("an operation that version 1 lacks: got %v", err)
-	}
-	// The refusal of version 2 must arrive although the body is not read. The fake node then lacks the operation.
-	if _, err := backup.RestoreEndpoint.Send(t.Context(), c, nil, make(admin.File, 4<<20)); !control.IsUnsupported(err) {
-		t.Errorf("a large body: got %v", err)
-	}
-}
-
-// serveOnlyVersion1 returns a socket that refuses /v2/ as released versions do, and forwards the rest to the socket at path.
-func serveOnlyVersion1(t *testing.T, path string) string {
-	l, err := net.Listen("unix", path+".old")
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "weir"})
-	proxy.Transport = httpClient(t, path).Transport
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.HasPrefix(r.URL.Path, "/v1/") {
-			http.Error(w, `{"error":{"code":"UnsupportedVersion","text":"this weir serves /v1/"}}`, http.StatusNotFound)
-			return
-		}
-		body, _ := io.ReadAll(r.Body) // a truncated body fails the test's request
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		r.Header.Del("Expect")
-		if len(body) > admin.MaxRequestBodyBytes {
-			r.Body = http.NoBody
-			r.ContentLength = 0
-		}
-		proxy.ServeHTTP(w, r)
-	}))
-	_ = server.Listener.Close() // the unused TCP listener
-	server.Listener = l
-	server.Start()
-	t.Cleanup(server.Close)
-	return path + ".old"
-}
-
-func checkClient(t *testing.T, path string, node *fakeNode) {
 	c := controltest.NewClient(path)
 	ctx := t.Context()
 	s, err := c.Status(ctx)
@@ -176,5 +110,44 @@ func TestWriteWithoutResponseHasUnknownOutcome(t *testing.T) {
 	}
 	if err := l.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// The command line is newer than the running weir between the installation of a binary and the upgrade.
+func TestClientExplainsWhatTheNodeLacks(t *testing.T) {
+	t.Parallel()
+	path, _, _ := serveFake(t)
+	c := controltest.NewClient(path)
+	const advice = "if the running weir is older than this command, upgrade it first"
+	_, routeErr := servers.SearchEndpoint.Call(t.Context(), c, nil)
+	_, paramErr := servers.ListEndpoint.Call(t.Context(), c, admin.Params{"new": "1"})
+	fieldErr := c.Do(t.Context(), servers.AddEndpoint.Spec(), admin.Params{"upstream": "a"}, map[string]int{"new": 1}, new(admin.Result))
+	for _, err := range []error{routeErr, paramErr, fieldErr} {
+		if err == nil || !strings.HasSuffix(err.Error(), advice) {
+			t.Errorf("got %v, want the advice to upgrade", err)
+		}
+	}
+	_, err := admin.WriteResultEndpoint.Call(t.Context(), c, admin.Params{"request_id": strings.Repeat("ab", 16)})
+	if admin.CodeOf(err) != admin.NotFound || strings.Contains(err.Error(), advice) {
+		t.Errorf("a missing object: got %v", err)
+	}
+}
+
+func TestClientOfWeirWithoutVersion2(t *testing.T) {
+	t.Parallel()
+	path, _, _ := serveFake(t)
+	l, err := net.Listen("unix", path+".old")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"error":{"code":"UnsupportedVersion","text":"this weir serves /v1/"}}`, http.StatusNotFound)
+	})}
+	go server.Serve(l)
+	t.Cleanup(func() { _ = server.Close() })
+	// The refusal must arrive although the body is not read.
+	_, err = backup.RestoreEndpoint.Send(t.Context(), controltest.NewClient(path+".old"), nil, make(admin.File, 4<<20))
+	if admin.CodeOf(err) != admin.UnsupportedVersion || !strings.Contains(err.Error(), "stop weir on all nodes, install this version") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -1,6 +1,6 @@
 // Package control implements the control socket that the CLI uses: HTTP with JSON over a unix socket in the node's data
 // directory. Root and the user that weir runs as may do everything, and the members of viewer_group may read. It has no
-// handlers: it mounts the admin.Table at /v2/, and its version 1 at /v1/.
+// handlers: it mounts the admin.Table at /v2/.
 //
 //	socket.go    the socket's file
 //	access.go    who may connect, and with which role; peer.go asks the kernel who has connected

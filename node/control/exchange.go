@@ -16,13 +16,6 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// remoteProtocol is the current version of the API at a server's URL.
-type remoteProtocol struct{ currentProtocol }
-
-func (remoteProtocol) Target(spec admin.Spec, params admin.Params) (string, error) {
-	return apiPrefix + params.Target(spec.Path), nil
-}
-
 // reply is the response of a server.
 type reply struct {
 	body    []byte
@@ -45,7 +38,7 @@ func (r *Remote) send(ctx context.Context, s *server, c *call) (*reply, error) {
 	}
 	var connected atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	request, err := c.encode(traced, remoteProtocol{}, s.url)
+	request, err := c.encode(traced, s.url+apiPrefix)
 	if err != nil {
 		return &reply{failure: admin.Errorf(admin.BadRequest, "%v", err)}, nil
 	}
@@ -126,8 +119,8 @@ func (r *Remote) parseResponse(s *server, c *call, response *http.Response, body
 	case !isJSON || document.Error == nil || document.Error.Code == "":
 		return r.explainForeignResponse(s, response)
 	case document.Href != "":
-		return nil, fmt.Errorf("this API has no %s: the node runs an older version of weir and must be upgraded, "+
-			"or the URL goes on after the path of the \"api\" location", apiPrefix)
+		return nil, fmt.Errorf(`this API has no %s: the URL goes on after the path of the "api" location, or the node runs an older `+
+			"version of weir; in that case stop weir on all nodes, install this version, and start them", apiPrefix)
 	}
 	answer.failure = document.Error
 	if answer.failure.Code == admin.Unauthorized && r.opts.Token == "" {

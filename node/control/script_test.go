@@ -64,16 +64,11 @@ func httpClient(t *testing.T, path string) *http.Client {
 	return client
 }
 
-// TestRoutes runs a script for each version of the protocol. It lists requests, the resulting calls to the node, and the responses.
+// TestRoutes runs a script that lists requests, the resulting calls to the node, and the responses.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
-	runScript(t, "routes.txt", "X-Request-Id")
-	runScript(t, "routes_v2.txt", admin.HeaderRequestID)
-}
-
-func runScript(t *testing.T, name, requestIDHeader string) {
 	path, node, logged := serveFake(t)
-	file := filepath.Join("testdata", name)
+	file := filepath.Join("testdata", "routes.txt")
 	script, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +79,7 @@ func runScript(t *testing.T, name, requestIDHeader string) {
 		line = strings.TrimSpace(line)
 		if requestLine, ok := strings.CutPrefix(line, "> "); ok {
 			fmt.Fprintf(&out, "> %s\n", requestLine)
-			sendScriptRequest(t, client, requestLine, requestIDHeader, node, &out)
+			sendScriptRequest(t, client, requestLine, node, &out)
 		} else if line == "" || line[0] == '#' {
 			fmt.Fprintln(&out, line)
 		}
@@ -96,7 +91,7 @@ func runScript(t *testing.T, name, requestIDHeader string) {
 }
 
 // sendScriptRequest sends "METHOD PATH [BODY]" and writes the result to out.
-func sendScriptRequest(t *testing.T, client *http.Client, requestLine, requestIDHeader string, node *fakeNode, out io.Writer) {
+func sendScriptRequest(t *testing.T, client *http.Client, requestLine string, node *fakeNode, out io.Writer) {
 	t.Helper()
 	method, rest, _ := strings.Cut(requestLine, " ")
 	path, body, _ := strings.Cut(rest, " ")
@@ -107,9 +102,9 @@ func sendScriptRequest(t *testing.T, client *http.Client, requestLine, requestID
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header.Set(requestIDHeader, strings.Repeat("ab", 16))
+	r.Header.Set(admin.HeaderRequestID, strings.Repeat("ab", 16))
 	if strings.Contains(path, "badname") {
-		r.Header.Set(requestIDHeader, "AB")
+		r.Header.Set(admin.HeaderRequestID, "AB")
 	}
 	response, err := client.Do(r)
 	if err != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/admin/compat"
 )
 
 // Options configures a Socket.
@@ -119,7 +118,7 @@ func (s *Socket) Close() error {
 // connContextKey is the context key for the *authenticatedConn of a request.
 type connContextKey struct{}
 
-// socketVersion is the first path segment of the current version of the protocol.
+// socketVersion is the first path segment of all requests.
 const socketVersion = "v" + admin.Version
 
 func (s *Socket) serveHTTP(w http.ResponseWriter, in *http.Request) {
@@ -138,11 +137,9 @@ func (s *Socket) serveHTTP(w http.ResponseWriter, in *http.Request) {
 
 func (s *Socket) dispatch(r *admin.Request) (any, error) {
 	path := admin.SplitPath(r.URL.EscapedPath())
-	switch path[0] {
-	case socketVersion:
-		return s.table.Serve(r, path[1:])
-	case compat.SocketVersion:
-		return compat.ServeSocket(s.table, r, path[1:])
+	if path[0] != socketVersion {
+		return nil, admin.Errorf(admin.UnsupportedVersion, "unsupported control protocol version in %q; use version %s, at /%s/",
+			r.URL.Path, admin.Version, socketVersion)
 	}
-	return nil, admin.Errorf(admin.UnsupportedVersion, "unsupported control protocol version in %q; this weir serves /v1/ and /v2/", r.URL.Path)
+	return s.table.Serve(r, path[1:])
 }

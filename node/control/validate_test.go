@@ -88,7 +88,7 @@ func TestNamesInPathsAreQuoted(t *testing.T) {
 	path, _, _ := serveFake(t)
 	bad := url.PathEscape("x\x1b[31m\n\u009b")
 	client := httpClient(t, path)
-	for _, version := range []string{"/v1/", "/v2/", "/"} {
+	for _, version := range []string{"/v2/", "/"} {
 		for _, target := range []string{"upstreams/" + bad, "requests/" + bad, "writes/" + bad, bad, "status?consistency=" + bad, "status?" + bad + "=1"} {
 			response, err := client.Get("http://weir" + version + target)
 			if err != nil {

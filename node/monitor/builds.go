@@ -17,10 +17,7 @@ const maxNodesPerBuild = 10
 func mixedBuildNotices(reports []healthReport, nodes []string) []admin.Problem {
 	byBuild := map[string][]string{}
 	for i, r := range reports {
-		build := "an older build"
-		if r.Version != "" {
-			build = strings.TrimSuffix(r.Version+" build "+r.Build, " build ")
-		}
+		build := strings.TrimSuffix(r.Version+" build "+r.Build, " build ")
 		byBuild[build] = append(byBuild[build], nodes[i])
 	}
 	if len(byBuild) < 2 {

@@ -127,7 +127,7 @@ func (c *copier) update(ctx context.Context, nodes []admin.Node) {
 }
 
 // selectHolders returns the members that follow this node in the order of IDs. It prefers those that can store. Nodes that have
-// failed, such as frozen ones and those with an older binary, are tried in turn only while there are no others.
+// failed, such as frozen ones, are tried in turn only while there are no others.
 func (c *copier) selectHolders(nodes []admin.Node) []admin.Node {
 	ring := slices.DeleteFunc(slices.Clone(nodes), func(n admin.Node) bool { return n.Self || !n.Capabilities.Has(capability.Member) })
 	byFailure := func(a, b admin.Node) int { return c.holders[a.ID].failedAt.Compare(c.holders[b.ID].failedAt) }

@@ -66,7 +66,7 @@ func TestCopierSkipsFailingNodesAndRefillsRestartedOnes(t *testing.T) {
 	c := copier{archive: &history.Archive{}, selfID: "n00"}
 	c.send = func(_ context.Context, to admin.Node, x history.Excerpt) (copyReceipt, error) {
 		if to.ID != "n15" {
-			return copyReceipt{}, errors.New("runs an older version")
+			return copyReceipt{}, errors.New("refused")
 		}
 		holder.Merge(x)
 		lastSent = x

@@ -22,10 +22,9 @@ type Gap struct {
 
 // historyReport is one node's response to a query for time series.
 type historyReport struct {
-	nodeID string
-	series []history.Series // those that the running process has recorded
-	// archived is nil if the node runs an older version.
-	archived *archivedTotals
+	nodeID   string
+	series   []history.Series // those that the running process has recorded
+	archived archivedTotals
 }
 
 // archivedTotals is the response of the RPC "history-totals".
@@ -53,9 +52,6 @@ func historiesByNode(members []admin.Node, reports []historyReport) []*nodeHisto
 	}
 	for i, report := range reports {
 		byID[report.nodeID].report = &reports[i]
-		if report.archived == nil {
-			continue
-		}
 		for _, totals := range report.archived.Nodes {
 			n := cmp.Or(byID[totals.Origin.ID], &nodeHistory{name: totals.Origin.Name})
 			n.firstStart = cmp.Or(n.firstStart, totals.Origin.FirstStart)
@@ -83,7 +79,7 @@ func (n *nodeHistory) series(key stats.Key) (list []history.Series) {
 
 // running returns the time that the node's own report covers.
 func (n *nodeHistory) running() history.Spans {
-	if n.report == nil || n.report.archived == nil {
+	if n.report == nil {
 		return nil
 	}
 	return history.Spans{{Start: n.report.archived.RunningSince, End: math.MaxInt64}}
@@ -91,9 +87,6 @@ func (n *nodeHistory) running() history.Spans {
 
 // unknown returns the part of period in which the node may have had requests of kind that no report has.
 func (n *nodeHistory) unknown(w history.Window, period history.Span, kind stats.SeriesKind) history.Spans {
-	if n.report != nil && n.report.archived == nil { // an older version does not tell when it started
-		return nil
-	}
 	lifetime := history.Span{Start: n.firstStart, End: math.MaxInt64}
 	if !n.member {
 		lifetime.End = n.archived.End()

@@ -99,7 +99,7 @@ func TestSeriesOfLostAndRestartedNodes(t *testing.T) {
 			for _, run := range append([]*testRun{own}, tt.archived...) {
 				archive.Merge(run.Excerpt(run.origin, 0))
 			}
-			archived := &archivedTotals{RunningSince: own.Recorded().Start, Nodes: archive.Totals(q)}
+			archived := archivedTotals{RunningSince: own.Recorded().Start, Nodes: archive.Totals(q)}
 			reports = append(reports, historyReport{nodeID: own.origin.ID, series: own.Series(q, maxSeries), archived: archived})
 		}
 		out := mergeSeries(newTimeline(q.Window, end), historiesByNode(members, reports), tt.query)

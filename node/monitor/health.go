@@ -11,7 +11,6 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/certs"
-	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
@@ -36,7 +35,7 @@ type healthReport struct {
 
 	FingerprintVersion int `json:"fingerprint_version,omitempty"` // the node compares its configuration only within this version
 
-	Version string `json:"version,omitempty"` // empty from an older build
+	Version string `json:"version,omitempty"`
 	Build   string `json:"build,omitempty"`
 }
 
@@ -49,9 +48,9 @@ const healthTimeout = 3 * cluster.RPCTimeout
 func (svc *Service) Health(ctx context.Context) Health {
 	began := time.Now()
 	reports, coverage := svc.healthQuery.All(ctx, svc.env.Nodes(), admin.None{})
-	escalateRaftStopped(reports, coverage)
+	escalateRaftStopped(reports)
 	clusterWide := svc.observer.clockSkewProblems(began, time.Since(began), reports, coverage.Nodes)
-	clusterWide = append(clusterWide, replacedNodeNotices(svc.env.AllNodes(), reports)...)
+	clusterWide = append(clusterWide, replacedNodeNotices(svc.env.AllNodes())...)
 	clusterWide = append(clusterWide, mixedBuildNotices(reports, coverage.Nodes)...)
 	for _, source := range admin.FeaturesOf[admin.NoticeSource](svc.env) {
 		clusterWide = append(clusterWide, source.ReplicatedNotices()...)
@@ -61,14 +60,14 @@ func (svc *Service) Health(ctx context.Context) Health {
 
 // escalateRaftStopped makes KindRaftStopped critical if no reachable node runs Raft. Changes are then rejected, but no
 // node is left to report the lost quorum.
-func escalateRaftStopped(reports []healthReport, coverage admin.Coverage) {
+func escalateRaftStopped(reports []healthReport) {
 	var stopped []*nodeProblem
 	for _, r := range reports {
 		if i := slices.IndexFunc(r.Findings, func(f nodeProblem) bool { return f.Kind == KindRaftStopped }); i >= 0 {
 			stopped = append(stopped, &r.Findings[i])
 		}
 	}
-	if len(stopped) < len(reports) || slices.ContainsFunc(coverage.Missing, func(m admin.MissingNode) bool { return m.Reason == admin.ReasonOlderVersion }) {
+	if len(stopped) < len(reports) {
 		return
 	}
 	for _, f := range stopped {
@@ -105,23 +104,6 @@ func (m *observer) clockSkewProblems(began time.Time, took time.Duration, report
 	p := problemKinds.New(KindClockSkew, "", "clock skew", fmt.Sprintf("node %s is %v ahead of node %s", ahead, skew.Round(time.Second), behind))
 	p.Since = m.clockSkewSince
 	return []admin.Problem{p}
-}
-
-// HealthFromStatus derives the health summary from the status of one node, for a node whose version is too old to compute the
-// summary itself.
-func HealthFromStatus(now time.Time, status Status, list []members.Member, upstreams []servers.Upstream) Health {
-	o := nodeHealthSnapshot{now: now, status: status}
-	for _, m := range list {
-		o.members = append(o.members, m.Node)
-	}
-	o.featureProblems = slices.Concat(
-		failoverProblems(&status),
-		servers.ProblemsOf(upstreams, status.DNSProblems),
-		certs.ProblemsOf(now, slices.Concat(status.Certificates, status.PendingCertificates)),
-	)
-	name, _ := o.selfName()
-	coverage := admin.Coverage{Nodes: []string{name}, Missing: []admin.MissingNode{}}
-	return summarizeHealth(now, name, []healthReport{{Findings: o.evaluate()}}, coverage, nil)
 }
 
 // summarizeHealth merges the reports that node self has got from the nodes in coverage, and the problems that belong to no node's report.
@@ -171,7 +153,7 @@ func addMissingNodes(list []admin.Problem, now time.Time, self string, missing [
 	for _, m := range missing {
 		switch {
 		case slices.ContainsFunc(list, func(p admin.Problem) bool { return p.Component == "cluster" && p.Object == m.Node }):
-		case ownShortage >= 0 && m.Reason == admin.ReasonUnreachable:
+		case ownShortage >= 0:
 			list[ownShortage].Severity = admin.Warning
 		default:
 			list = append(list, missingNodeProblem(now, m))
@@ -184,11 +166,6 @@ func addMissingNodes(list []admin.Problem, now time.Time, self string, missing [
 func missingNodeProblem(now time.Time, m admin.MissingNode) admin.Problem {
 	p := problemKinds.New(KindNodeUnreachable, m.Node, unreachableText(m.Node), "the node has not responded to the health query")
 	p.Since = now
-	if m.Reason == admin.ReasonOlderVersion {
-		p = problemKinds.New(KindNodeOutdated, m.Node, "node "+m.Node+" runs an older version",
-			"the health summary omits problems that only that node can detect")
-		p.Severity = admin.Notice
-	}
 	return p
 }
 

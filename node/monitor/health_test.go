@@ -49,8 +49,6 @@ func TestHealthRules(t *testing.T) {
 			"warning shop:80: requests fail with 5xx: 8 of the last 18 requests failed"},
 		"a failing location": {errors(errorsOf(stats.Server, "", 9, 9000), errorsOf(stats.Location, "/pay", 9, 9)),
 			"warning shop:80: requests fail with 5xx: 9 of the last 9000 requests failed, most in location /pay"},
-		"DNS": {nodeHealthSnapshot{featureProblems: servers.ProblemsOf(nil, []string{"app: DNS lookup of app.example fails on lb1: 2: Server failure"})},
-			"warning app: DNS lookup of app.example fails on lb1: 2: Server failure"},
 		"a voter that the last known state lacks": {
 			nodeHealthSnapshot{status: Status{Cluster: &ClusterStatus{Quorum: true, Unreachable: []admin.NodeName{{ID: "2f"}}}}},
 			"warning node 2f is unreachable: that node has not been seen since this node started",
@@ -78,8 +76,8 @@ func TestHealthRules(t *testing.T) {
 	}
 }
 
-// TestSummaryMergesNodes has lb1 differ in its configuration, lb2 serve an old certificate, lb2 and lb3 see errors, lb4
-// time out and lb5 run an older version.
+// TestSummaryMergesNodes has lb1 differ in its configuration, lb2 serve an old certificate, lb2 and lb3 see errors, and lb4
+// time out.
 func TestSummaryMergesNodes(t *testing.T) {
 	t.Parallel()
 	report := func(expiry time.Time, errors uint64, diffs ...string) healthReport {
@@ -94,13 +92,12 @@ func TestSummaryMergesNodes(t *testing.T) {
 	h := summarizeHealth(noon, "lb1", []healthReport{report(renewed, 0, "lb2: x", "lb3: x"), report(noon, 1, "lb1: x"), report(renewed, 9, "lb1: x")},
 		admin.Coverage{
 			Nodes:   []string{"lb1", "lb2", "lb3"},
-			Missing: []admin.MissingNode{{Node: "lb4", Reason: admin.ReasonUnreachable}, {Node: "lb5", Reason: admin.ReasonOlderVersion}},
+			Missing: []admin.MissingNode{{Node: "lb4", Reason: admin.ReasonUnreachable}},
 		}, nil)
 	const want = `critical shop:80: requests fail with 5xx: 10 of the last 20 requests failed
 warning node lb2 serves an older certificate in a.pem (a): this certificate is valid until 2026-01-01 12:00:00 UTC, while the one on node lb1 is valid until 2026-03-01 12:00:00 UTC
 warning configuration differs on node lb1: x
-warning node lb4 is unreachable: the node has not responded to the health query
-notice node lb5 runs an older version: the health summary omits problems that only that node can detect`
+warning node lb4 is unreachable: the node has not responded to the health query`
 	if got := describeProblems(slices.Concat(h.Problems, h.Notices)); got != want || h.Severity != admin.Critical {
 		t.Fatalf("got %s:\n%s\nwant:\n%s", h.Severity, got, want)
 	}
@@ -151,18 +148,17 @@ func TestNoQuorumOnlyIfNoNodeHasOne(t *testing.T) {
 func TestRaftStoppedEverywhereIsCritical(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		second, third string // why Raft is stopped on lb2, and why lb3 is missing
-		want          admin.Severity
+		second string // why Raft is stopped on lb2
+		want   admin.Severity
 	}{
-		"lb2 runs Raft":     {"", admin.ReasonUnreachable, admin.Warning},
-		"lb3 may run Raft":  {"disk full", admin.ReasonOlderVersion, admin.Warning},
-		"no node runs Raft": {"disk full", admin.ReasonUnreachable, admin.Critical},
+		"lb2 runs Raft":     {"", admin.Warning},
+		"no node runs Raft": {"disk full", admin.Critical},
 	} {
 		one := nodeHealthSnapshot{status: Status{Node: "lb1", RaftStopped: "disk full"}}
 		two := nodeHealthSnapshot{status: Status{Node: "lb2", RaftStopped: tt.second}}
 		reports := []healthReport{{Findings: one.evaluate()}, {Findings: two.evaluate()}}
-		coverage := admin.Coverage{Nodes: []string{"lb1", "lb2"}, Missing: []admin.MissingNode{{Node: "lb3", Reason: tt.third}}}
-		escalateRaftStopped(reports, coverage)
+		coverage := admin.Coverage{Nodes: []string{"lb1", "lb2"}, Missing: []admin.MissingNode{{Node: "lb3", Reason: admin.ReasonUnreachable}}}
+		escalateRaftStopped(reports)
 		if h := summarizeHealth(noon, "lb1", reports, coverage, nil); h.Severity != tt.want {
 			t.Errorf("%s: got %s, want %s", name, describeProblems(h.Problems), tt.want)
 		}
@@ -172,22 +168,31 @@ func TestRaftStoppedEverywhereIsCritical(t *testing.T) {
 func TestTrackerRecordsEachChangeOnce(t *testing.T) {
 	t.Parallel()
 	var tr problemTracker
-	failing := []servers.Peer{{Addr: "s", State: "unhealthy", Reason: "timeout"}, {Addr: "s", State: "unhealthy", Reason: "timeout"}} // two lines
+	unhealthy := admin.Problem{
+		ID:        "server_failing/app/s",
+		Kind:      servers.KindServerFailing,
+		Severity:  admin.Warning,
+		Component: "upstream",
+		Object:    "app",
+		Text:      "app: s is unhealthy",
+		Cause:     "timeout",
+	}
+	failing := []admin.Problem{unhealthy, unhealthy} // two lines
+	draining := []admin.Problem{{ID: "server_draining/app/s", Kind: servers.KindServerDraining, Severity: admin.Notice, Object: "app"}}
 	for i, tt := range []struct {
 		leader   string
 		lb2Alive bool
-		notUp    []servers.Peer
+		problems []admin.Problem
 		want     string
 	}{
 		{"lb2", false, nil, ""}, // still joining
 		{"lb2", true, failing, "app: s is unhealthy: timeout"},
 		{"lb2", true, failing, ""},
-		{"lb1", false, []servers.Peer{{Addr: "s", State: "draining"}},
+		{"lb1", false, draining,
 			"node lb2 is unreachable: it does not respond to gossip pings; app: s is no longer failing; " +
 				"node lb1 is the leader; virtual IP v moved to node lb1"},
 		{"lb1", true, nil, "node lb2 is up"},
 	} {
-		peers := append([]servers.Peer{{Addr: "other", State: "up"}}, tt.notUp...)
 		leader := admin.NodeName{ID: "1", Name: tt.leader}
 		o := nodeHealthSnapshot{
 			now: noon.Add(time.Duration(i) * time.Second), members: []admin.Node{{NodeName: admin.NodeName{Name: "lb2"}, Alive: tt.lb2Alive}},
@@ -199,7 +204,7 @@ func TestTrackerRecordsEachChangeOnce(t *testing.T) {
 					VirtualIPs: []VirtualIP{{Address: "v", Nodes: []admin.NodeName{leader}}},
 				},
 			},
-			featureProblems: servers.ProblemsOf([]servers.Upstream{{Name: "app", Servers: []servers.Server{{Peers: peers}}}}, nil),
+			featureProblems: tt.problems,
 		}
 		var texts []string
 		findings := o.evaluate()
@@ -237,7 +242,7 @@ func TestMergeSeries(t *testing.T) {
 		h.Record(noon, fixedCounts{{Kind: stats.Total}: c})
 		lists = append(lists, h.Series(history.Query{Window: w, Histograms: true}, 1))
 	}
-	reports := []historyReport{{nodeID: "a", series: lists[0], archived: &archivedTotals{}}, {nodeID: "b", series: lists[1]}}
+	reports := []historyReport{{nodeID: "a", series: lists[0], archived: archivedTotals{}}, {nodeID: "b", series: lists[1]}}
 	nodes := historiesByNode([]admin.Node{member("a"), member("b")}, reports)
 	s := mergeSeries(newTimeline(w, end), nodes, SeriesQuery{}).Series[0]
 	if got := fmt.Sprint(s.Total.Requests, *s.Requests[358], *s.Requests[359], s.P50[358], *s.P50[359], *s.P95[359]); got != "100 0 50 <nil> 0.957 957" {

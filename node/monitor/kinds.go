@@ -106,7 +106,7 @@ var problemKinds = admin.ProblemKinds{
 	kindEpochMismatch: {
 		Severity:  admin.Critical,
 		Component: "cluster",
-		Action:    "if a node does not rejoin, check its error log and the cluster ports; stop all such nodes of an older version, then start them",
+		Action:    "if a node does not rejoin, check its error log and the cluster ports",
 	},
 	KindNodeUnreachable: {
 		Severity:  admin.Warning,

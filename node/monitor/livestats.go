@@ -3,7 +3,6 @@ package monitor
 import (
 	"context"
 	"math"
-	"net/url"
 	"strconv"
 	"time"
 
@@ -39,7 +38,7 @@ type UpstreamStats struct {
 	LatencyMS float64 `json:"response_ms" wire:"ms"`    // mean latency; in server-sent events it covers only the last second
 }
 
-func (svc *Service) localLiveStats(url.Values) LiveStats {
+func (svc *Service) localLiveStats(admin.None) LiveStats {
 	totals := lb.StatsFilter{Kind: stats.Total}
 	a := svc.balancer.ProcessStats()
 	stats := LiveStats{
@@ -95,7 +94,7 @@ func (svc *Service) NewUpdatePoller() func(context.Context) []admin.Update {
 	return func(ctx context.Context) (updates []admin.Update) {
 		before := last
 		last = map[string]*LiveStats{}
-		list, coverage := svc.statsQuery.All(ctx, svc.env.AliveNodes(), nil)
+		list, coverage := svc.statsQuery.All(ctx, svc.env.AliveNodes(), admin.None{})
 		for i, node := range coverage.Nodes {
 			list[i].Node = node
 			last[node] = &list[i]

@@ -1,14 +1,11 @@
 package monitor
 
 import (
-	"slices"
-
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// replacedNodeNotices returns a notice for each replaced node. It deletes the warnings about them from reports, which nodes of older
-// versions still send.
-func replacedNodeNotices(nodes []admin.Node, reports []healthReport) (list []admin.Problem) {
+// replacedNodeNotices returns a notice for each replaced node.
+func replacedNodeNotices(nodes []admin.Node) (list []admin.Problem) {
 	for _, n := range nodes {
 		if !n.Replaced {
 			continue
@@ -21,11 +18,6 @@ func replacedNodeNotices(nodes []admin.Node, reports []healthReport) (list []adm
 		p := problemKinds.New(kindNodeReplaced, name, "node "+name+" was replaced", cause)
 		p.Since = n.Since
 		list = append(list, p)
-		for i := range reports {
-			reports[i].Findings = slices.DeleteFunc(slices.Clone(reports[i].Findings), func(f nodeProblem) bool {
-				return f.Kind == KindNodeUnreachable && f.Object == name
-			})
-		}
 	}
 	return list
 }

@@ -88,17 +88,6 @@ func (svc *Service) metricsOf(status func() Status, overview func() Overview) []
 				out.Add(uint64(overview().OutOfSync), "out_of_sync")
 			}),
 		},
-		{
-			Name:   "weir_cluster_nodes_ailing",
-			Help:   "Deprecated: use weir_cluster_nodes_degraded. Degraded nodes, by the kind of problem.",
-			Type:   admin.Gauge,
-			Labels: []string{"trouble"},
-			Collect: ifClustered(func(out admin.Samples, c *ClusterStatus) {
-				out.Add(uint64(len(c.ConfigDiffs)), "another_configuration")
-				out.Add(uint64(len(c.Outdated)), "older_version")
-				out.Add(uint64(overview().OutOfSync), "out_of_step")
-			}),
-		},
 	}
 }
 

@@ -26,7 +26,6 @@ func TestHealthMetrics(t *testing.T) {
 	list := new(Service).metricsOf(func() Status { return status }, func() Overview { return overview })
 	for name, want := range map[string]string{
 		"weir_cluster_nodes_degraded": fmt.Sprintf("[problem] [%s]=2[%s]=3[%s]=1", KindConfigDrift, KindNodeOutdated, KindNodeOutOfSync),
-		"weir_cluster_nodes_ailing":   "[trouble] [another_configuration]=2[older_version]=3[out_of_step]=1",
 		"weir_health_problems":        "[severity] [critical]=0[warning]=2[notice]=0",
 		"weir_health_problem_info":    "[kind object severity] [failing app warning]=1",
 	} {

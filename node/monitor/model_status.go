@@ -13,7 +13,7 @@ type Status struct {
 	Node    string `json:"node,omitempty"` // node name; empty without a cluster
 	ID      string `json:"id"`
 	Version string `json:"version"`
-	Build   string `json:"build,omitempty"` // the release tag or commit; empty from an older build
+	Build   string `json:"build,omitempty"` // the release tag or commit
 	DataDir string `json:"data_dir"`
 	// Cluster is nil if the configuration has no cluster block.
 	Cluster *ClusterStatus `json:"cluster"`
@@ -29,7 +29,7 @@ type Status struct {
 	NotReadyReason string `json:"not_ready_reason,omitempty"`
 	// Witness is set if the node only votes.
 	Witness bool `json:"witness,omitempty"`
-	// Upstreams counts the upstreams and their servers. It is nil if the node runs an older version.
+	// Upstreams counts the upstreams and their servers.
 	Upstreams *servers.Counts `json:"upstreams,omitempty"`
 	// Checks summarizes the active health checks. It is nil if no upstream server has any.
 	Checks       *HealthCheckSummary `json:"health_checks,omitempty"`
@@ -63,8 +63,7 @@ type ClusterStatus struct {
 	Quorum    bool            `json:"quorum"`
 	Voters    int             `json:"voters"`
 	NonVoters int             `json:"non_voters"`
-	// FailureTolerance is how many more voters can fail without the loss of the quorum. It is nil if the node runs an older version,
-	// or its Raft is stopped.
+	// FailureTolerance is how many more voters can fail without the loss of the quorum. It is nil if the node's Raft is stopped.
 	FailureTolerance *int `json:"failure_tolerance,omitempty"`
 	// RecoveryAdvice says how the survivor of a pair can accept changes again. It is empty on any other node.
 	RecoveryAdvice string `json:"recovery_advice,omitempty"`

@@ -82,7 +82,9 @@ var (
 		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "List recent failed, retried or slow requests; id selects one",
-		Query:   append(TraceFilterNames(), "kind", "path", "monitoring", TraceDefaultParam),
+		Query: []string{
+			"id", "status", "min_ms", "since", "node", "host", "upstream", "client", "search", "limit", "kind", "path", "monitoring",
+		},
 	}
 	StreamEndpoint = admin.Endpoint[admin.None, admin.Stream]{
 		Method:  "GET",

@@ -19,7 +19,6 @@
 package monitor
 
 import (
-	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -72,17 +71,16 @@ type Service struct {
 	attemptsQuery     *admin.Query[[]serverRef, []comparisons]
 	serverErrorsQuery *admin.Query[history.Query, []history.Series]
 
-	healthQuery       *admin.Query[admin.None, healthReport]
-	overviewQuery     *admin.Query[admin.None, Overview]
-	seriesQuery       *admin.Query[history.Query, []history.Series]
-	totalsQuery       *admin.Query[history.Query, archivedTotals]
-	eventsQuery       *admin.Query[EventQuery, []history.Event]
-	samplesQuery      *admin.Query[sampleRequest, []stats.Sample]
-	topQuery          *admin.Query[admin.None, []stats.TopRow]
-	activityQuery     *admin.Query[sampleRequest, NodeActivity]
-	tracesQuery       *admin.Query[TraceQuery, []TracedRequest]
-	traceSamplesQuery *admin.Query[TraceQuery, []TracedRequest] // the same under another name, so that older nodes are listed as missing
-	statsQuery        *admin.Query[url.Values, LiveStats]
+	healthQuery   *admin.Query[admin.None, healthReport]
+	overviewQuery *admin.Query[admin.None, Overview]
+	seriesQuery   *admin.Query[history.Query, []history.Series]
+	totalsQuery   *admin.Query[history.Query, archivedTotals]
+	eventsQuery   *admin.Query[EventQuery, []history.Event]
+	samplesQuery  *admin.Query[sampleRequest, []stats.Sample]
+	topQuery      *admin.Query[admin.None, []stats.TopRow]
+	activityQuery *admin.Query[sampleRequest, NodeActivity]
+	tracesQuery   *admin.Query[TraceQuery, []TracedRequest]
+	statsQuery    *admin.Query[admin.None, LiveStats]
 }
 
 // New returns the Service of a node whose cluster is not open yet.
@@ -117,8 +115,9 @@ func New(o Options) *Service {
 	svc.topQuery = admin.NewQuery(env, "top", svc.localTopRows)
 	svc.activityQuery = admin.NewQuery(env, "activity", svc.localActivity)
 	svc.tracesQuery = admin.NewQuery(env, "traces", svc.localTraces)
-	svc.traceSamplesQuery = admin.NewQuery(env, "trace-samples", svc.localTraces)
-	svc.statsQuery = admin.NewPathQuery(env, "figures", svc.localLiveStats)
+	admin.NewQuery(env, "trace-samples", svc.localTraces) // COMPAT(0.3.0): It asks for samples under this name.
+	svc.statsQuery = admin.NewQuery(env, "live-stats", svc.localLiveStats)
+	svc.statsQuery.AddPath(env, "figures")
 	return svc
 }
 

@@ -98,10 +98,7 @@ func (svc *Service) queryReport(ctx context.Context, n admin.Node, w history.Win
 		return historyReport{}, err
 	}
 	archived, err := svc.totalsQuery.Node(ctx, n, history.Query{Window: w, Histograms: key.Kind == stats.Total})
-	if err != nil && admin.CodeOf(err) == admin.NodeVersionsTooOld {
-		return historyReport{nodeID: n.ID, series: series}, nil
-	}
-	return historyReport{nodeID: n.ID, series: series, archived: &archived}, err
+	return historyReport{nodeID: n.ID, series: series, archived: archived}, err
 }
 
 // series returns the matching time series that had requests in the queried period, from all nodes. Series with errors
@@ -142,24 +139,16 @@ func newTimeline(w history.Window, end time.Time) *timeline {
 // addNode adds one node's counts of the series key to sums, and reports whether it has any. list may have several versions of
 // that series; for each point, only the most complete one counts.
 func (t *timeline) addNode(sums []stats.Counts, list []history.Series, key stats.Key) (found bool) {
-	var best, version []stats.CompactCounts
+	var best []stats.CompactCounts
 	for _, s := range list {
 		if s.Key != key {
 			continue
 		}
 		if best == nil {
 			best = make([]stats.CompactCounts, len(sums))
-			version = make([]stats.CompactCounts, len(sums))
 		}
-		clear(version)
 		for step, counts := range s.CountsByStep(t.Window) {
 			i := t.pointOfStep[step]
-			if history.IsMoreComplete(&version[i], &stats.CompactCounts{}) { // an older version does not sum the steps of a point
-				sum := counts.Expand()
-				sum.Add(version[i].Expand())
-				counts = sum.Compact()
-			}
-			version[i] = counts
 			if history.IsMoreComplete(&counts, &best[i]) {
 				best[i] = counts
 			}
@@ -252,7 +241,7 @@ type EventQuery struct {
 	Kind   string    `json:"kind,omitempty"`
 	Object string    `json:"object,omitempty"`
 	Limit  int       `json:"limit"`
-	// Archived asks for the events of the node's archive too, which an older version would list twice.
+	// COMPAT(0.3.0): It omits the events of its archive unless this is set.
 	Archived bool `json:"archived,omitempty"`
 }
 
@@ -268,11 +257,7 @@ type EventList struct {
 
 func (svc *Service) localEvents(q EventQuery) []history.Event {
 	limit := max(q.Limit, 0)
-	list := svc.env.History.Events(q.matches, limit)
-	if q.Archived {
-		list = history.UnionOfEvents(list, svc.archive.Events(q.matches, limit))
-	}
-	return list
+	return history.UnionOfEvents(svc.env.History.Events(q.matches, limit), svc.archive.Events(q.matches, limit))
 }
 
 // events returns the matching events of all nodes. A change that several nodes observed appears once.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/tracing"
 )
 
@@ -45,27 +43,8 @@ type TraceQuery struct {
 	Path string       `json:"path,omitempty"` // a prefix of the URI
 	// Diverse fills Limit with the newest traces of each kind, cause and path in turn, so that a flood does not hide the others.
 	Diverse bool `json:"diverse,omitempty"`
-	// OnlyVersion1 selects the traces for which IsInVersion1 is true.
-	OnlyVersion1 bool `json:"only_version1,omitempty"`
-	// OmitMonitoring leaves out the traces for which isMonitoringPoll is true. An older node ignores it.
+	// OmitMonitoring leaves out the traces for which isMonitoringPoll is true.
 	OmitMonitoring bool `json:"omit_monitoring,omitempty"`
-}
-
-// The parameter of TracesEndpoint, and its value, that select the default list of API version 1.
-const (
-	TraceDefaultParam = "default"
-	TraceDefaultV1    = "v1"
-)
-
-// IsInVersion1 reports whether API version 1 lists a trace by default. Its scripts take each entry for a failure, unless trace_requests
-// adds others.
-func IsInVersion1(t *lb.Traced) bool {
-	return t.Status >= 500 || len(t.Attempts)-t.NumExtraAttempts > 1 || slices.Contains(t.Kinds, lb.TraceConfigured)
-}
-
-// TraceFilterNames returns the query parameters of TracesEndpoint that version 1 of the API has too.
-func TraceFilterNames() []string {
-	return []string{"id", "status", "min_ms", "since", "node", "host", "upstream", "client", "search", "limit"}
 }
 
 // ParseTraceQuery parses the parameters of TracesEndpoint and ignores others.
@@ -81,7 +60,6 @@ func ParseTraceQuery(v admin.Params) (TraceQuery, error) {
 		{"status", "a code such as 502 or a class such as 5xx", q.parseStatus},
 		{"client", "an IP address or a CIDR range", q.parseClient},
 		{"kind", "failed, slow, configured, traced, refused, abandoned or waiting", q.parseKind},
-		{TraceDefaultParam, TraceDefaultV1, func(s string) bool { return s == TraceDefaultV1 }},
 		{"monitoring", "true or false", func(s string) bool { return s == "true" || s == "false" }},
 		{"path", "the start of a path, such as /api/", tracing.IsPathPrefix},
 		{"min_ms", "a number of milliseconds", func(s string) bool {
@@ -102,11 +80,6 @@ func ParseTraceQuery(v admin.Params) (TraceQuery, error) {
 			return q, admin.Errorf(admin.BadParameter, "invalid %s %q: want %s", p.name, text, p.want)
 		}
 	}
-	asksForMore := slices.ContainsFunc([]string{"id", "kind", "path", "status", "min_ms"}, func(name string) bool { return v[name] != "" })
-	if v[TraceDefaultParam] == TraceDefaultV1 && !asksForMore {
-		q.OnlyVersion1 = true
-		q.Diverse = false
-	}
 	return q, nil
 }
 
@@ -126,14 +99,6 @@ func (q *TraceQuery) parseKind(text string) bool {
 	return slices.Contains(kinds, q.Kind)
 }
 
-// matchesKindAndPath applies the filters that older nodes ignore.
-func (q *TraceQuery) matchesKindAndPath(t *lb.Traced) bool {
-	if (q.OnlyVersion1 && !IsInVersion1(t)) || (t.IsSample() && !q.asksForSample(t)) {
-		return false
-	}
-	return (q.Kind == "" || slices.Contains(t.Kinds, q.Kind)) && strings.HasPrefix(t.URI, q.Path)
-}
-
 // asksForSample reports whether q has a parameter that adds a sample to the list. Scripts take the other entries for failed or slow
 // requests.
 func (q *TraceQuery) asksForSample(t *lb.Traced) bool {
@@ -146,6 +111,12 @@ func usedUpstream(t *lb.Traced, name string) bool {
 }
 
 func (q *TraceQuery) matches(t *lb.Traced) bool {
+	if t.IsSample() && !q.asksForSample(t) {
+		return false
+	}
+	if (q.Kind != "" && !slices.Contains(t.Kinds, q.Kind)) || !strings.HasPrefix(t.URI, q.Path) {
+		return false
+	}
 	if q.Client.IsValid() {
 		if addr, err := netip.ParseAddr(t.Client); err != nil || !q.Client.Contains(addr.Unmap()) {
 			return false
@@ -190,7 +161,7 @@ func (svc *Service) localTraces(q TraceQuery) []TracedRequest {
 				hideHostsAndPaths(&t)
 			}
 		}
-		if q.matchesKindAndPath(&t) && q.matches(&t) {
+		if q.matches(&t) {
 			list = append(list, TracedRequest{Traced: t})
 		}
 	}
@@ -234,43 +205,13 @@ func (svc *Service) traces(ctx context.Context, q TraceQuery) (TraceList, error)
 	if err != nil {
 		return TraceList{}, err
 	}
-	nodeQuery := q
-	if q.OnlyVersion1 { // an older node would fill the limit with other traces
-		nodeQuery.Limit = MaxTraceLimit
-	}
-	lists, coverage := admin.Collect(ctx, nodes, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) ([]TracedRequest, error) {
-		if q.Kind.IsSample() {
-			return svc.traceSamplesQuery.Node(ctx, n, nodeQuery)
-		}
-		list, err := svc.tracesQuery.Node(ctx, n, nodeQuery)
-		if admin.CodeOf(err) == admin.NodeVersionsTooOld {
-			return svc.tracesFromOlderNode(ctx, n, q)
-		}
-		return list, err
-	})
+	lists, coverage := svc.tracesQuery.All(ctx, nodes, q)
 	all := []TracedRequest{}
 	for i, list := range lists {
-		for j := range list {
-			list[j].Node = coverage.Nodes[i]
-			list[j].FillDerivedFields()
-			if q.matchesKindAndPath(&list[j].Traced) {
-				all = append(all, list[j])
-			}
+		for _, t := range list {
+			t.Node = coverage.Nodes[i]
+			all = append(all, t)
 		}
 	}
 	return TraceList{coverage, q.applyLimit(all)}, nil
-}
-
-// tracesFromOlderNode fetches traces from a node whose weir version lacks the RPC for them. If it gets none, it returns a
-// NodeVersionsTooOld error, since that version keeps no traces by default.
-func (svc *Service) tracesFromOlderNode(ctx context.Context, n admin.Node, q TraceQuery) ([]TracedRequest, error) {
-	var list []TracedRequest
-	err := svc.env.CallPathQuery(ctx, n, "requests/"+url.PathEscape(q.ID), &list)
-	if err != nil || len(list) == 0 {
-		return nil, admin.Errorf(admin.NodeVersionsTooOld, "node %q runs an older version of weir", n)
-	}
-	for i := range list {
-		list[i].URI = lb.RedactURI(list[i].URI) // the first release of weir does not redact the URIs in its traces
-	}
-	return slices.DeleteFunc(list, func(t TracedRequest) bool { return !q.matches(&t.Traced) }), nil
 }

@@ -18,7 +18,7 @@ func FuzzParseRequestQuery(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		values := admin.Params{}
-		_ = values.AddQuery(text, TraceFilterNames()) // use what could be parsed
+		_ = values.AddQuery(text, TracesEndpoint.Query) // use what could be parsed
 		q, err := ParseTraceQuery(values)
 		if err != nil {
 			if admin.CodeOf(err) != admin.BadParameter {

@@ -24,11 +24,11 @@ type RouteQuery struct {
 	Idle bool   // include what has had no traffic
 }
 
-// sampleRequest is the request of the queries for samples and activity. Older versions send and read only Kind.
+// sampleRequest is the request of the queries for samples and activity. To stay within the size limit of an RPC, the response has at
+// most samplesPerPage series, the first ones whose keys follow After.
 type sampleRequest struct {
 	Kind stats.SeriesKind `json:"kind,omitempty"`
-	// Histograms asks for the latency histograms. To stay within the size limit of an RPC, the response then has at
-	// most samplesPerPage series, the first ones whose keys follow After.
+	// COMPAT(0.3.0): It omits the latency histograms, and sends all series at once, unless this is set.
 	Histograms bool       `json:"histograms,omitempty"`
 	After      *stats.Key `json:"after,omitempty"`
 	Upstreams  bool       `json:"upstreams,omitempty"` // name the upstreams and the origin of each route
@@ -62,11 +62,8 @@ func (r sampleRequest) page(source iter.Seq2[stats.Key, stats.Counts], routeOf f
 			s.Upstreams = route.Upstreams
 			s.Origin = route.Origin
 		}
-		if !r.Histograms {
-			s.Counts.Latency.Histogram = nil
-		}
 		list = append(list, s)
-		if r.Histograms && len(list) == samplesPerPage {
+		if len(list) == samplesPerPage {
 			break
 		}
 	}
@@ -81,7 +78,7 @@ func (r sampleRequest) appendRemainingPages(list []stats.Sample, query func(samp
 		if err != nil {
 			return nil, err
 		}
-		page = slices.DeleteFunc(next, func(s stats.Sample) bool { return r.skips(s.Key) }) // an older version repeats them
+		page = next
 		list = append(list, page...)
 	}
 	return list, nil

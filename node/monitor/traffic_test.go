@@ -24,25 +24,20 @@ func TestSamplePagesCoverEachSeriesOnce(t *testing.T) {
 				}
 			}
 		}
-		for _, olderNode := range []bool{false, true} {
-			query := func(r sampleRequest) ([]stats.Sample, error) {
-				if olderNode {
-					r = sampleRequest{Kind: r.Kind}
-				}
-				return r.page(source, func(stats.Key) (lb.Route, bool) { return lb.Route{}, true }), nil
-			}
-			request := sampleRequest{Histograms: true}
-			first, _ := query(request)
-			list, err := request.appendRemainingPages(first, query)
-			distinct := len(slices.CompactFunc(slices.Clone(list), func(a, b stats.Sample) bool { return a.Key == b.Key }))
-			if err != nil || len(list) != total || distinct != total {
-				t.Errorf("%d series, older node %v: got %d, %d distinct, %v", total, olderNode, len(list), distinct, err)
-			}
+		query := func(r sampleRequest) ([]stats.Sample, error) {
+			return r.page(source, func(stats.Key) (lb.Route, bool) { return lb.Route{}, true }), nil
+		}
+		request := sampleRequest{Histograms: true}
+		first, _ := query(request)
+		list, err := request.appendRemainingPages(first, query)
+		distinct := len(slices.CompactFunc(slices.Clone(list), func(a, b stats.Sample) bool { return a.Key == b.Key }))
+		if err != nil || len(list) != total || distinct != total {
+			t.Errorf("%d series: got %d, %d distinct, %v", total, len(list), distinct, err)
 		}
 	}
 }
 
-// Steady traffic has the same rate in the partial points at both ends. An older node does not sum its steps.
+// Steady traffic has the same rate in the partial points at both ends.
 func TestSeriesWithLongerPoints(t *testing.T) {
 	t.Parallel()
 	var h history.History
@@ -53,10 +48,9 @@ func TestSeriesWithLongerPoints(t *testing.T) {
 	}
 	end := noon.Add(22 * time.Second)
 	w := history.NewWindow(end, 15*time.Second)
-	older := h.Series(history.Query{Window: w}, 1)
 	w.PointLength = 5 * time.Second
 	nodes := historiesByNode([]admin.Node{member("n1"), member("n2")}, []historyReport{
-		{nodeID: "n1", series: older},
+		{nodeID: "n1", series: h.Series(history.Query{Window: w}, 1)},
 		{nodeID: "n2", series: h.Series(history.Query{Window: w}, 1)},
 	})
 	out := mergeSeries(newTimeline(w, end), nodes, SeriesQuery{})

@@ -112,13 +112,13 @@ func TestServerReturnsWithCleanRecord(t *testing.T) {
 }
 
 func TestMixOfBuildsIsNotice(t *testing.T) {
-	reports := []healthReport{{Version: "1", Build: "a"}, {Version: "1", Build: "a"}, {Version: "1", Build: "b"}, {}}
+	reports := []healthReport{{Version: "1", Build: "a"}, {Version: "1", Build: "a"}, {Version: "1", Build: "b"}, {Version: "2"}}
 	nodes := []string{"n1", "n2", "n3", "n4"}
 	if got := mixedBuildNotices(reports[:2], nodes); got != nil {
 		t.Errorf("equal builds: got %v", got)
 	}
 	got := mixedBuildNotices(reports, nodes)
-	if len(got) != 1 || got[0].Severity != admin.Notice || got[0].Cause != "1 build a on n1, n2; 1 build b on n3; an older build on n4" {
+	if len(got) != 1 || got[0].Severity != admin.Notice || got[0].Cause != "1 build a on n1, n2; 1 build b on n3; 2 on n4" {
 		t.Errorf("got %v", got)
 	}
 }

@@ -43,7 +43,7 @@ type Join struct {
 	// MemberBlock is the shared_config block of a member, if Apply installs it and it differs from a new cluster's. It grants
 	// access to this machine's files, so the user must confirm it.
 	MemberBlock string
-	// MemberBlockUnknown is set if Apply installs an empty block because the member is too old to report its own.
+	// MemberBlockUnknown is set if Apply installs an empty block because the member is a witness, which has none.
 	MemberBlockUnknown bool
 
 	token      *Token
@@ -106,7 +106,7 @@ type survey struct {
 	addr               string     // its node-to-node TCP address
 	nodeNames          []string   // empty if it is too old to report them
 	sharedBlock        [][]string // see cluster.RPCSharedConfigBlock
-	sharedBlockUnknown bool       // it is too old to report its block
+	sharedBlockUnknown bool       // it is a witness
 }
 
 // surveyWithSecret asks the seeds about the cluster. It waits briefly for one that knows a leader.
@@ -129,8 +129,8 @@ func (j *Join) surveyWithSecret(ctx context.Context) (*survey, error) {
 	if _, err := client.call(ctx, seed.addr, cluster.RPCNodeNames, &found.nodeNames); err != nil {
 		return nil, err
 	}
-	supported, err := client.call(ctx, seed.addr, cluster.RPCSharedConfigBlock, &found.sharedBlock)
-	found.sharedBlockUnknown = !supported
+	answered, err := client.call(ctx, seed.addr, cluster.RPCSharedConfigBlock, &found.sharedBlock)
+	found.sharedBlockUnknown = !answered
 	return found, err
 }
 
@@ -282,8 +282,8 @@ func (j *Join) dial() (*seedClient, error) {
 	return client, nil
 }
 
-// call decodes the JSON response to an RPC. supported is false if the node runs an older weir that lacks it.
-func (c *seedClient) call(ctx context.Context, addr, method string, into any) (supported bool, err error) {
+// call decodes the JSON response to an RPC. answered is false if the node has refused it.
+func (c *seedClient) call(ctx context.Context, addr, method string, into any) (answered bool, err error) {
 	response, err := c.link.Call(ctx, addr, method, nil)
 	if errors.As(err, new(*transport.HandlerError)) {
 		return false, nil

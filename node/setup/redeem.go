@@ -291,7 +291,7 @@ func (a *memberAnswer) reason() string {
 	case err == nil:
 		return a.response.Unavailable
 	case errors.Is(err, transport.ErrUnknownJoinToken):
-		return "the node does not know the token; it may be out of sync, or run an older version of weir"
+		return "the node does not know the token; it may be out of sync"
 	case errors.As(err, new(*transport.ClusterMismatchError)):
 		return "the node belongs to another cluster, or the cluster secret was rotated after the token was created; " + NewTokenAdvice
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):

@@ -88,12 +88,6 @@ func PrepareInit(o config.Options, t *Token, node NodeOptions) (*PendingFileChan
 	return p, p.checkSecretFile()
 }
 
-// OmitJoin changes the result of PrepareInit for an older weir, which bootstraps a cluster only if its block has no "join".
-func (p *PendingFileChanges) OmitJoin() error {
-	p.clusterDirectives = slices.DeleteFunc(p.clusterDirectives, func(words []string) bool { return words[0] == "join" })
-	return p.render()
-}
-
 func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingFileChanges, error) {
 	before, err := LoadConfig(o)
 	if err != nil {

@@ -15,9 +15,6 @@ export class APIError extends Error {
   }
 }
 
-/** unknownVersion is the error code with which a node refuses a version of the API that is newer than its own. */
-export const unknownVersion = 'UnknownVersion';
-
 /** unauthorized is the error code for a token that is missing, unknown, expired or revoked. */
 export const unauthorized = 'Unauthorized';
 
@@ -31,15 +28,6 @@ export const token = () => sessionStorage.getItem(tokenKey) ?? '';
 
 /** setToken stores a token until the tab is closed. "" removes it. @param {string} value */
 export const setToken = (value) => sessionStorage.setItem(tokenKey, value);
-
-const olderNodeNoticeTime = 5000; // milliseconds
-let olderNodeSeenAt = -Infinity;
-
-/** reachedOlderNode reports whether a node has recently refused the page's API version. Behind a load balancer, only some requests do. */
-export const reachedOlderNode = () => Date.now() - olderNodeSeenAt < olderNodeNoticeTime;
-
-/** isFromOlderNode reports whether a node lacks the page's API version or one of its parameters. @param {{ code?: string, text?: string }} [error] */
-const isFromOlderNode = (error) => error?.code === unknownVersion || error?.text?.startsWith('unknown query parameter');
 
 /** request sends a request and returns the decoded response. @param {string} method @param {string} path @param {object} [body] @param {number} [timeout] in milliseconds @returns {Promise<any>} */
 export async function request(method, path, body, timeout = 10000) {
@@ -55,9 +43,8 @@ export async function request(method, path, body, timeout = 10000) {
   const json = await response.json().catch(() => null);
   if (response.ok && (json !== null || method !== 'GET')) return json;
   if (response.ok) throw new APIError(response.status, `The response from ${base} is incomplete or not JSON`, '');
-  if (isFromOlderNode(json?.error)) {
-    olderNodeSeenAt = Date.now();
-    throw new APIError(response.status, 'The request reached a node that runs an older version of weir', unknownVersion);
+  if (json?.error?.text?.startsWith('unknown query parameter')) { // behind a load balancer, during a rolling upgrade
+    throw new APIError(response.status, 'The request reached a node that runs an older version of weir', json.error.code);
   }
   if (response.headers.get('WWW-Authenticate')?.includes('OIDC')) throw new APIError(response.status, 'Your session has ended', loginRequired);
   const hints = { 401: 'The API requires a user name and password', 403: 'The API location denies access from your address', 404: `No API found at ${base}` };

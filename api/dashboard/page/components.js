@@ -1,7 +1,6 @@
 // @ts-check
 // Shared components. Each state has its own icon shape and label, so that it does not depend on colour alone.
 
-import { reachedOlderNode } from './api.js';
 import { h } from './dom.js';
 import { count, timestamp, duration } from './format.js';
 import { param, setParams } from './navigation.js';
@@ -62,7 +61,7 @@ export const button = (text, onclick, props) => h('button', { type: 'button', on
 export const empty = (...text) => h('p', { class: 'empty' }, text);
 
 /** loading renders the placeholder for data that has not arrived. */
-export const loading = () => empty(errors().length > 0 || reachedOlderNode() ? 'No data.' : 'Loading …');
+export const loading = () => empty(errors().length > 0 ? 'No data.' : 'Loading …');
 
 /** missingNodes names the nodes whose data a response lacks. @param {Missing[] | null | undefined} missing @param {string} [label] */
 export const missingNodes = (missing, label = 'Not included') => missing?.length ? h('p', { key: 'missing', class: 'note' }, icon('info'), `${label}: ${missing.map((m) => `${m.node} (${m.reason})`).join(', ')}`) : null;

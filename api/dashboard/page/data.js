@@ -35,7 +35,7 @@ export const isAlive = (node) => node.state !== 'unreachable' && node.state !== 
 /** history returns the selected series over the selected time range. @param {Params} selector @returns {History | undefined} */
 export const history = (selector) => pollRange(`weir/2/history?${query(selector)}`, false);
 
-/** serverErrors returns the servers that had errors in the selected time range. An older node has none. @param {Params} selector
+/** serverErrors returns the servers that had errors in the selected time range. @param {Params} selector
  * @returns {ServerErrorHistory | undefined} */
 export const serverErrors = (selector) => pollRange(`weir/2/history/server-errors?${query(selector)}`, true);
 

@@ -37,9 +37,7 @@ export function failoverPanel(members, cluster) {
     report.loadedAt > 0 && h('span', { class: 'dim' }, `Checked at ${timestamp(report.loadedAt)}`),
     button('Check again', checkAgain, { key: 'check', disabled: isChecking }),
   ];
-  if (report.error) {
-    return panel('failover', 'Failover', controls, empty(report.error.status === 404 ? 'This node runs an older version of weir, which has no failover report.' : report.error.message));
-  }
+  if (report.error) return panel('failover', 'Failover', controls, empty(report.error.message));
   if (!report.data) return panel('failover', 'Failover', controls, empty('Loading …'));
   const rows = report.data.addresses.flatMap((a) => a.nodes.map((n) => ({ ...n, kind: a.kind, address: a.address })));
   return panel('failover', 'Failover', controls, table([

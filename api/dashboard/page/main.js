@@ -2,7 +2,7 @@
 // Entry point: the frame around the current view. Every update renders the whole page again.
 
 import { account, signIn, signInAgain } from './account.js';
-import { loginRequired, reachedOlderNode, unauthorized, unknownVersion } from './api.js';
+import { loginRequired, unauthorized } from './api.js';
 import { audit } from './audit.js';
 import { cluster } from './cluster.js';
 import { button, empty, icon, panel, severities } from './components.js';
@@ -53,8 +53,7 @@ function viewPage() {
   const { data: status, error } = health();
   const self = selfNode();
   const view = current.render();
-  const refused = error?.code === unknownVersion;
-  const state = refused ? 'Version mismatch' : error ? 'Disconnected' : status ? headline(status) : 'Connecting';
+  const state = error ? 'Disconnected' : status ? headline(status) : 'Connecting';
   document.title = `${error || status?.healthy === false ? `${state} · ` : ''}${current.label} · weir`;
   return [
     h('header', { key: 'top', class: 'top' },
@@ -64,8 +63,7 @@ function viewPage() {
       account(),
       h('a', { id: 'status', href: href('overview') }, icon(error ? 'bad' : status ? severities[status.severity] : 'wait'), state),
       button('◐', toggleTheme, { class: 'theme', 'aria-label': 'Toggle dark mode', title: 'Toggle dark mode' })),
-    (refused || reachedOlderNode()) && olderNodeBanner(),
-    error && !refused ? disconnected() : errors().map((text) => banner(text, h('b', null, 'Some data could not be loaded. '), text)),
+    error ? disconnected() : errors().map((text) => banner(text, h('b', null, 'Some data could not be loaded. '), text)),
     h('main', { key: current.name, class: error && 'stale' },
       h('div', { key: 'heading', class: 'heading' },
         h('div', null, view.parent && h('nav', { 'aria-label': 'Breadcrumb' }, view.parent), h('h1', null, view.title)),
@@ -87,11 +85,6 @@ function accessPage(view) {
 
 /** @param {string} key @param {Child[]} text */
 const banner = (key, ...text) => h('div', { key, class: 'banner', role: 'alert' }, icon('bad'), h('p', null, text));
-
-/** olderNodeBanner explains that the page's address leads to a node without the page's version of the API. */
-const olderNodeBanner = () => banner('older-node', h('b', null, 'A node at this address runs an older version of weir. '),
-  'It lacks version 2 of the API, so the data below may be outdated or incomplete. ',
-  'Finish the upgrade, or open the dashboard at the address of one node. After a downgrade, reload the page.');
 
 /** disconnected explains that the node that served the page no longer responds. */
 function disconnected() {

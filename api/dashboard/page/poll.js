@@ -2,7 +2,7 @@
 // Loads the data of the current view. A view calls poll for each API path that it reads while it renders. The path is
 // then fetched periodically, until a render no longer reads it.
 
-import { APIError, get, query, unknownVersion } from './api.js';
+import { APIError, get, query } from './api.js';
 import { render } from './dom.js';
 
 /** @import { Child, Params } from './types.d.ts' */
@@ -75,10 +75,10 @@ export function poll(path, options = {}) {
   return Object.assign(resource, { url, options, used: true });
 }
 
-/** errors returns the distinct error messages of the paths that the current render has read. An older node has its own notice. */
+/** errors returns the distinct error messages of the paths that the current render has read. */
 export function errors() {
   const required = [...resources.values()].filter((r) => r.used && !r.options.optional);
-  return [...new Set(required.flatMap(({ error }) => (error && error.code !== unknownVersion ? [error.message] : [])))];
+  return [...new Set(required.flatMap(({ error }) => (error ? [error.message] : [])))];
 }
 
 /** reload fetches all paths again, as after a change. */

@@ -28,7 +28,7 @@ const phases = {
 const recentMS = 10 * 60000;
 const maxPanels = 5;
 
-/** load returns the last roll of each upstream. An older node has none. @returns {Roll[]} */
+/** load returns the last roll of each upstream. @returns {Roll[]} */
 const load = () => poll('weir/2/rolls', { interval: 1000, optional: true }).data ?? [];
 
 /** recentRolls renders the rolls that are running or have just ended, the newest first. */

@@ -3,14 +3,12 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/audit"
 )
 
@@ -58,9 +56,6 @@ func showAuditLog(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	list, err := audit.ListEndpoint.Call(ctx, e.client, query)
-	if control.IsUnsupported(err) {
-		return errors.New(`the running weir is an older version without an audit log; run "weir upgrade" first`)
-	}
 	if err != nil {
 		return err
 	}
@@ -102,11 +97,7 @@ func auditNotes(list *audit.List) (notes []string) {
 		notes = append(notes, "older entries match too; use --limit or --until to see them")
 	}
 	for _, n := range list.Missing {
-		if n.Reason == admin.ReasonOlderVersion {
-			notes = append(notes, fmt.Sprintf("node %s runs an older version, which does not record the requests that it receives", n.Node))
-		} else {
-			notes = append(notes, fmt.Sprintf("node %s is %s; entries that it could not send to the others are missing", n.Node, n.Reason))
-		}
+		notes = append(notes, fmt.Sprintf("node %s is %s; entries that it could not send to the others are missing", n.Node, n.Reason))
 	}
 	if list.Warning != "" {
 		notes = append(notes, list.Warning)

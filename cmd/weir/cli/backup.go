@@ -31,7 +31,7 @@ func saveBackup(ctx context.Context, e *commandInvocation) error {
 	defer cancel()
 	file, err := backup.SaveEndpoint.Call(ctx, e.client, admin.Params{"force": strconv.FormatBool(e.opts.force)})
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	b, err := backup.Decode(file)
 	if err != nil {
@@ -99,7 +99,7 @@ func restoreBackup(ctx context.Context, e *commandInvocation) error {
 		return fmt.Errorf("%w (restore needs a running weir; start it first)", err)
 	}
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(struct {
 		backup.Summary

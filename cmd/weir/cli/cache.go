@@ -24,7 +24,7 @@ func purgeCache(ctx context.Context, e *commandInvocation) error {
 	}
 	r, err := purge.PurgeEndpoint.Send(ctx, e.client, nil, q)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	if err := e.printResult(r, func(w io.Writer) { writePurgeResult(w, &r) }); err != nil || r.Uncommitted == "" {
 		return err
@@ -33,11 +33,7 @@ func purgeCache(ctx context.Context, e *commandInvocation) error {
 }
 
 func writePurgeResult(w io.Writer, r *purge.Result) {
-	keys := r.Keys
-	if len(keys) == 0 { // the node runs an older version
-		keys = []purge.PurgedKey{{Zone: r.Zone, Key: r.Key, Found: r.Found}}
-	}
-	for _, k := range keys {
+	for _, k := range r.Keys {
 		note := ""
 		if !k.Found {
 			note = " (it was not cached on this node)"

@@ -34,7 +34,7 @@ func certSubcommands() []subcommand {
 func listCertificates(ctx context.Context, e *commandInvocation) error {
 	list, err := certs.ListEndpoint.Call(ctx, e.client, admin.Params{"local": "true"})
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(list, func(w io.Writer) {
 		if len(list.Certificates) > 0 || list.OnDemand == 0 {
@@ -127,7 +127,7 @@ func addCertificate(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	result, err := certs.AddEndpoint.Send(ctx, e.client, admin.Params{"name": name}, certs.AddRequest{Chain: string(chain), Key: string(key)})
-	return e.printChangeResult(result, explainOldVersionError(err), "added certificate %s, valid until %s",
+	return e.printChangeResult(result, err, "added certificate %s, valid until %s",
 		name, loaded.Leaf.NotAfter.Local().Format(time.DateTime))
 }
 
@@ -149,12 +149,12 @@ func readCertificateFile(name string) ([]byte, error) {
 
 func removeCertificate(ctx context.Context, e *commandInvocation) error {
 	result, err := certs.RemoveEndpoint.Call(ctx, e.client, admin.Params{"name": e.args[0]})
-	return e.printChangeResult(result, explainOldVersionError(err), "removed certificate %s", e.args[0])
+	return e.printChangeResult(result, err, "removed certificate %s", e.args[0])
 }
 
 func renewCertificate(ctx context.Context, e *commandInvocation) error {
 	result, err := certs.RenewEndpoint.Call(ctx, e.client, admin.Params{"name": e.args[0]})
-	return e.printChangeResult(result, explainOldVersionError(err), `requested the renewal of %s; "weir cert list" shows the result`, e.args[0])
+	return e.printChangeResult(result, err, `requested the renewal of %s; "weir cert list" shows the result`, e.args[0])
 }
 
 func revokeCertificate(ctx context.Context, e *commandInvocation) error {
@@ -163,7 +163,7 @@ func revokeCertificate(ctx context.Context, e *commandInvocation) error {
 		request.Cause = e.args[1]
 	}
 	result, err := acme.RevokeEndpoint.Send(ctx, e.client, admin.Params{"name": e.args[0]}, request)
-	return e.printChangeResult(result, explainOldVersionError(err), "revoked the certificate %s", e.args[0])
+	return e.printChangeResult(result, err, "revoked the certificate %s", e.args[0])
 }
 
 func listOnDemandCertificates(ctx context.Context, e *commandInvocation) error {
@@ -173,7 +173,7 @@ func listOnDemandCertificates(ctx context.Context, e *commandInvocation) error {
 	}
 	list, err := acme.OnDemandEndpoint.Call(ctx, e.client, params)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(list, func(w io.Writer) { writeCertificates(w, list.Certificates, time.Now()) })
 }
@@ -181,7 +181,7 @@ func listOnDemandCertificates(ctx context.Context, e *commandInvocation) error {
 func printPersistRecords(ctx context.Context, e *commandInvocation) error {
 	list, err := acme.PersistRecordsEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	if len(list.Records) == 0 && len(list.UnknownIssuers) == 0 {
 		return errors.New(`no certificate uses dns-persist-01; add "challenge dns-persist-01;" to its issuer and reload`)
@@ -202,7 +202,7 @@ func printPersistRecords(ctx context.Context, e *commandInvocation) error {
 func printLocalCARoot(ctx context.Context, e *commandInvocation) error {
 	root, err := acme.LocalCAEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(root, func(w io.Writer) { fmt.Fprint(w, root.Certificate) })
 }

@@ -181,9 +181,7 @@ func listClusterMembers(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	if e.opts.output != jsonV1Output {
-		addNodeInfo(ctx, e.client, list)
-	}
+	addNodeInfo(ctx, e.client, list)
 	return e.printResult(list, func(w io.Writer) { writeMembers(w, list, time.Now()) })
 }
 

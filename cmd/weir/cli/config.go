@@ -46,7 +46,7 @@ func configSubcommands() []subcommand {
 func bundleConfigFiles(ctx context.Context, e *commandInvocation, path string) (*bundle.Bundle, error) {
 	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return nil, explainOldVersionError(err)
+		return nil, err
 	}
 	options := bundle.PackOptions{NodeDirs: status.NodeDirs}
 	if e.client.Remote == nil {
@@ -130,7 +130,7 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 		ClosedLocations: e.opts.closedLocations,
 	})
 	if err != nil {
-		return explainUnsupportedOption(err)
+		return err
 	}
 	return followRollout(ctx, e, rolloutResult{Result: result, EffectiveDiff: effect}, false)
 }
@@ -147,7 +147,7 @@ func rollbackConfig(ctx context.Context, e *commandInvocation) error {
 		IfVersion: e.opts.ifVersion,
 	})
 	if err != nil {
-		return explainUnsupportedOption(err)
+		return err
 	}
 	r := result.Rollout
 	startedByOther := r != nil && r.ID != e.client.RequestID
@@ -318,10 +318,7 @@ func (e *commandInvocation) fetchRollout(ctx context.Context, r *rollout.Rollout
 		e.pollsRollout = true
 	}
 	tick.Sleep(ctx, rolloutPollInterval)
-	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
-	if err == nil && (status.Rollout == nil || status.Rollout.ID != r.ID) { // older versions lack the parameter
-		status, err = rollout.StatusEndpoint.Call(ctx, e.client, admin.Params{"rollout": r.ID})
-	}
+	status, err := rollout.StatusEndpoint.Call(ctx, e.client, admin.Params{"rollout": r.ID})
 	if err != nil || status.Rollout == nil {
 		return *r, err
 	}
@@ -489,7 +486,7 @@ func showConfig(ctx context.Context, e *commandInvocation) error {
 func showConfigHistory(ctx context.Context, e *commandInvocation) error {
 	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(status.Versions, func(w io.Writer) {
 		var t textTable
@@ -509,7 +506,7 @@ func showConfigHistory(ctx context.Context, e *commandInvocation) error {
 func showConfigStatus(ctx context.Context, e *commandInvocation) error {
 	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	versionText := func(n int) string { return cmp.Or(strings.TrimPrefix(strconv.Itoa(n), "0"), "none") }
 	return e.printResult(status, func(w io.Writer) {

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/configcheck"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/rollout"
 )
@@ -59,7 +58,7 @@ func (e *commandInvocation) diffFileWithRunning(ctx context.Context, path string
 		return e.diffFileWithLocalFile(ctx, path, false)
 	}
 	if err != nil {
-		return nil, explainOldVersionError(err)
+		return nil, err
 	}
 	b, err := bundleConfigFiles(ctx, e, path)
 	if err != nil {
@@ -109,9 +108,6 @@ func (e *commandInvocation) diffFileWithLocalFile(ctx context.Context, path stri
 
 func (e *commandInvocation) fetchLoadedFiles(ctx context.Context, mainFile string) (map[string][]byte, error) {
 	loaded, err := lifecycle.ConfigFilesEndpoint.Call(ctx, e.client, nil)
-	if control.IsUnsupported(err) {
-		return nil, fmt.Errorf("%s or an include has changed, and the running weir is too old to show what it loaded%s", mainFile, compareTwoFilesAdvice)
-	}
 	return loaded.Files, err
 }
 
@@ -168,9 +164,6 @@ const applyDiffTimeout = 10 * time.Second
 
 // summarizeEffect compares a version that is about to be applied with the running one. Nothing in it may stop the rollout.
 func (e *commandInvocation) summarizeEffect(ctx context.Context, b *bundle.Bundle) *applyEffect {
-	if e.opts.output == jsonV1Output { // that format gains no fields
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, applyDiffTimeout)
 	defer cancel()
 	d, err := e.diffBeforeApply(ctx, b)

@@ -30,13 +30,8 @@ func exportConfig(ctx context.Context, e *commandInvocation) error {
 	}
 	params := admin.Params{"version": strconv.Itoa(versions[len(versions)-1])}
 	v, err := rollout.ExportEndpoint.Call(ctx, e.client, params)
-	if admin.CodeOf(err) == admin.NotFound { // either the version or, on an older node, the route
-		if _, err := rollout.ShowEndpoint.Call(ctx, e.client, params); err != nil {
-			return err
-		}
-	}
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	names, err := v.Export(dir)
 	if err != nil {

@@ -41,7 +41,7 @@ func matchConfig(ctx context.Context, e *commandInvocation, path string) error {
 		exact, withLF := b.ContentHashes()
 		m, err = rollout.MatchEndpoint.Call(ctx, e.client, admin.Params{"hash": exact, "lf_hash": withLF})
 		if err != nil {
-			return explainOldVersionError(err)
+			return err
 		}
 		if m.Matches || m.OnlyLineEnds {
 			break

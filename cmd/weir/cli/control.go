@@ -90,7 +90,6 @@ type commandOptions struct {
 	keyvalTTL                *time.Duration
 	role, expires            string   // of a new token
 	givenSubcommandOptions   []string // the subcommand-specific options that were given
-	unclearSwitches          []string // see switchState
 }
 
 // subcommand describes a command, or a subcommand of `weir upstream` or `weir cluster`, and its usage.
@@ -135,7 +134,6 @@ func (p *Program) runControlCommand(group string, subcommands []subcommand, args
 	if err != nil {
 		return e.reportError(&usageError{err.Error()}, p.Stderr)
 	}
-	e.opts.warnOfUnclearSwitches(p.Stderr)
 	if name := fullCommandName(group, v.name); !isOfflineCommand(name) && !e.comparesTwoFiles() {
 		err = e.connect(p.Stderr, name)
 	}
@@ -169,7 +167,7 @@ func (v *subcommand) validateArgs(group string, e *commandInvocation) error {
 
 // The options that all commands accept, and those that reads and writes accept in addition.
 func commonOptions() []string {
-	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--json")
+	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o")
 }
 func optionsForReadCommands() []string     { return []string{"--linearizable"} }
 func optionsForWritesWithReason() []string { return []string{"--wait", "--request", "--reason"} }
@@ -222,7 +220,6 @@ func (o *commandOptions) targets() map[string]any {
 		"--help":         &o.showHelp,
 		"-o":             o.setOutputFormat,
 		"--output":       o.setOutputFormat,
-		"--json":         new(bool), // outputFormatOf has found it
 		"--force":        &o.force,
 		"--check":        &o.checkBackupOnly,
 		"--linearizable": &o.linearizable,
@@ -321,9 +318,6 @@ func (o *commandOptions) targets() map[string]any {
 
 // standardOptionName returns the name of the option that name is an alias of, or else name.
 func standardOptionName(name string) string {
-	if name == "--why" {
-		return "--reason"
-	}
 	if name == "-f" {
 		return "--follow"
 	}
@@ -345,8 +339,7 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 	}
 	target := targets[standardOptionName(name)]
 	if target == nil {
-		return nil, fmt.Errorf("invalid option: %q%s",
-			name, didYouMean(name, slices.DeleteFunc(slices.Collect(maps.Keys(targets)), func(n string) bool { return len(n) == 2 })))
+		return nil, fmt.Errorf("invalid option: %q%s", name, optionHint(name, targets))
 	}
 	if !slices.Contains([]string{"-h", "-?", "--help", "--output"}, name) && !slices.Contains(commonOptions(), name) {
 		o.givenSubcommandOptions = append(o.givenSubcommandOptions, name)
@@ -361,7 +354,7 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 	case func(string) error:
 		return rest, target(value)
 	case *bool:
-		o.setSwitch(target, word)
+		return rest, setSwitch(target, word)
 	case *string:
 		*target = value
 	case *[]string:
@@ -374,6 +367,17 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 		*target = &d
 	}
 	return rest, nil
+}
+
+// optionHint returns a hint to append to the error for an option that is not among targets.
+func optionHint(name string, targets map[string]any) string {
+	switch name {
+	case "--json":
+		return `; use "-o json"`
+	case "--why":
+		return `; use "--reason"`
+	}
+	return didYouMean(name, slices.DeleteFunc(slices.Collect(maps.Keys(targets)), func(n string) bool { return len(n) == 2 }))
 }
 
 func parseOptionDuration(name, value string) (time.Duration, error) {

@@ -176,7 +176,7 @@ func (a *debugArchive) addPart(part *debug.Part) {
 	}
 }
 
-// addDocuments adds the views of the whole cluster. The command redacts them, so that they also cover nodes of an older version.
+// addDocuments adds the views of the whole cluster. The command redacts them.
 func (a *debugArchive) addDocuments(ctx context.Context, client admin.Client) {
 	ctx, cancel := context.WithTimeout(ctx, debugDocumentsTimeout)
 	defer cancel()
@@ -205,11 +205,7 @@ func (a *debugArchive) fetchDocument(ctx context.Context, client admin.Client, d
 
 func (a *debugArchive) addMissing(name string, err error) {
 	a.firstErr = cmp.Or(a.firstErr, err)
-	reason := err.Error()
-	if control.IsUnsupported(err) {
-		reason = "the queried node " + admin.ReasonOlderVersion
-	}
-	a.manifest.Missing = append(a.manifest.Missing, missingFile{Path: name, Reason: reason})
+	a.manifest.Missing = append(a.manifest.Missing, missingFile{Path: name, Reason: err.Error()})
 }
 
 func (a *debugArchive) writeMissing(w io.Writer) {

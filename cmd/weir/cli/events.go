@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -89,16 +88,13 @@ func (f *eventFilter) selectFrom(list []history.Event) []history.Event {
 func fetchEvents(ctx context.Context, c *control.Client, kind string, maxAge time.Duration) (monitor.EventList, error) {
 	length := min(max(maxAge, time.Second), history.MaxRetention)
 	list, err := monitor.EventsEndpoint.Call(ctx, c, admin.Params{"kind": kind, "range": length.String(), "limit": strconv.Itoa(maxEventsPerQuery)})
-	if control.IsUnsupported(err) {
-		return list, errors.New(`the running weir is an older version that cannot list its events; run "weir upgrade" first`)
-	}
 	if err != nil || kind != "" || len(list.Events) < maxEventsPerQuery {
 		return list, err
 	}
 	list.Events = nil
 	for _, kind := range history.EventKinds() {
 		part, err := fetchEvents(ctx, c, kind, maxAge)
-		if err != nil && admin.CodeOf(err) != admin.BadParameter { // an older version has fewer kinds
+		if err != nil {
 			return list, err
 		}
 		list.Events = append(list.Events, part.Events...)

@@ -38,11 +38,7 @@ func (p *Program) runExplain(args []string) int {
 	c.opts.output = outputFormatOf(args)
 	var lines []string
 	err := c.parseRequest(args)
-	if c.opts.output == jsonV1Output { // version 1 has no document for this command, so --json is a usage error in text
-		c.opts.output = textOutput
-	}
 	if err == nil {
-		c.opts.warnOfUnclearSwitches(p.Stderr)
 		lines, err = c.run()
 	}
 	if err != nil {
@@ -84,7 +80,7 @@ func (c *explainCommand) run() ([]string, error) {
 		}
 		defer c.disconnect()
 		lines, err := lifecycle.ExplainEndpoint.Send(ctx, c.client, nil, c.request)
-		return lines, explainOldVersionError(err)
+		return lines, err
 	}
 	at, err := node.FindRunningInstance(o)
 	if err != nil {
@@ -97,8 +93,6 @@ func (c *explainCommand) run() ([]string, error) {
 	switch {
 	case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.ECONNREFUSED):
 		reason = "weir is not running"
-	case control.IsUnsupported(err):
-		reason = "the running weir is an older version"
 	case err != nil:
 		reason = fmt.Sprintf("cannot query the running weir (%v)", err)
 	case !same:
@@ -172,7 +166,7 @@ func (c *explainCommand) parseRequest(args []string) (err error) {
 		return fmt.Errorf("%w; %s", err, explainUsage)
 	}
 	o := &c.opts
-	if len(c.args) < 1 || len(c.args) > 2 || o.output == jsonV1Output ||
+	if len(c.args) < 1 || len(c.args) > 2 ||
 		slices.ContainsFunc(o.givenSubcommandOptions, func(name string) bool { return !slices.Contains(explainOptions(), name) }) {
 		return errors.New(explainUsage)
 	}

@@ -14,7 +14,7 @@ import (
 func showFailover(ctx context.Context, e *commandInvocation) error {
 	report, err := handover.ReportEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(report, func(w io.Writer) { writeFailoverReport(w, report, time.Now()) })
 }

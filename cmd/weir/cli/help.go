@@ -247,7 +247,6 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 		{"--ca-file FILE", "CA certificates that verify --server (default: the system's)"},
 		{"--pin sha256:HEX", "Identity of the cluster at --server, from \"weir cluster identity\""},
 		{"-o json", "Print results and errors as JSON"},
-		{"--json", "Like -o json, with the field names of API version 1"},
 		{"--linearizable", "Include every change committed so far on any node (needs a quorum)"},
 		{"--wait TIME", "How long to wait for a leader; 0 fails immediately (default: 5s)"},
 		{"--until-idle TIME", "Wait until no node has used the drained servers for TIME"},

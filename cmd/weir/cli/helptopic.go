@@ -36,10 +36,6 @@ func (p *Program) runTopicHelp(words []string) int {
 	}
 	name, anchor, _ := strings.Cut(strings.Replace(query, "#", " ", 1), " ")
 	name = strings.TrimPrefix(name, "docs/")
-	if s := m.Replacement(name, anchor); s != nil {
-		fmt.Fprintf(p.Stdout, "%q is replaced by %q.\n\n%s", query, s.Command(), s.Render())
-		return 0
-	}
 	if page := m.Page(name); page != nil {
 		return p.printPage(page, anchor)
 	}

@@ -1,14 +1,11 @@
 package cli
 
 import (
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/weir-lb/weir/docs"
-	"github.com/weir-lb/weir/internal/manual"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
@@ -92,8 +89,6 @@ func TestHelpArguments(t *testing.T) {
 		{"reference/commands,synopsis", 0, `Command-line reference > Synopsis\n`},
 		{"docs/reference/commands.md#synopsis", 0, `Command-line reference > Synopsis\n`},
 		{"reference/commands,synopsys", 1, `weir: reference/commands has no section "synopsys"; did you mean "synopsis"`},
-		{"reference/fixes", 0, `"reference/fixes" is replaced by "weir help reference/upgrade-notes security-fixes"\.\n.*CHANGELOG.md`},
-		{"docs/reference/clustering.md#guarantees", 0, `"[^"]*" is replaced by "weir help reference/clustering what-[a-z-]*"\.\n\nClustering > `},
 		{"host,not,found", 0, `Topics for "host not found":`},
 		{"websocket,idle,xyzzy", 0, `Topics [^\n]*\n[^\n]*\n +weir help guides/websockets`},
 		{"upstream,timed,out", 0, `Topics for "upstream timed out":`},
@@ -104,33 +99,6 @@ func TestHelpArguments(t *testing.T) {
 		code, stdout, stderr := runHelpCommand(strings.Split(c.args, ",")...)
 		if code != c.code || !regexp.MustCompile("(?s)^"+c.want).MatchString(stdout+stderr) {
 			t.Errorf("weir help %s: got %d, %.200q; want %d, %q", c.args, code, stdout+stderr, c.code, c.want)
-		}
-	}
-}
-
-// TestHelpAcceptsReleasedNames checks the pages and sections of 0.2.0. Each line of the file has a page and its anchors.
-func TestHelpAcceptsReleasedNames(t *testing.T) {
-	t.Parallel()
-	m, err := manual.Load(docs.Pages)
-	if err != nil {
-		t.Fatal(err)
-	}
-	released, err := os.ReadFile("testdata/manual-0.2.0.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(released)) {
-		names := strings.Fields(line)
-		page := m.Page(names[0])
-		for _, anchor := range append(names[1:], "") {
-			exists := page != nil && page.Section(anchor) != nil
-			replaced := m.Replacement(names[0], anchor) != nil
-			if exists && replaced {
-				t.Errorf("docs/moved.txt hides %s#%s", names[0], anchor)
-			}
-			if !exists && !replaced {
-				t.Errorf("%s#%s is gone; name an existing replacement in docs/moved.txt", names[0], anchor)
-			}
 		}
 	}
 }

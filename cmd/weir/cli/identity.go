@@ -15,7 +15,7 @@ func runClusterIdentity(ctx context.Context, e *commandInvocation) error {
 	if len(e.args) == 0 {
 		current, err := identity.GetEndpoint.Call(ctx, e.client, nil)
 		if err != nil {
-			return explainOldVersionError(err)
+			return err
 		}
 		return e.printResult(current, func(w io.Writer) { e.writeIdentity(w, current) })
 	}
@@ -24,7 +24,7 @@ func runClusterIdentity(ctx context.Context, e *commandInvocation) error {
 	}
 	result, err := identity.RotateEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(result, func(w io.Writer) {
 		e.writeIdentity(w, result.Identity)

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/setup"
@@ -35,9 +34,6 @@ func runJoinToken(ctx context.Context, e *commandInvocation) error {
 		err = revokeJoinToken(ctx, e)
 	default:
 		return &usageError{"usage: weir cluster token [--expires TIME | list | revoke ID]"}
-	}
-	if control.IsUnsupported(err) {
-		return errors.New("the running weir is too old for single-use join tokens; upgrade it, or use another node")
 	}
 	return err
 }
@@ -111,7 +107,7 @@ func printSecretJoinToken(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	_, err = jointokens.RecordExportEndpoint.Call(ctx, e.client, nil)
-	if err != nil && !isNotRunning(err) && !control.IsUnsupported(err) {
+	if err != nil && !isNotRunning(err) {
 		return err
 	}
 	return e.printResult(map[string]string{"token": token.Encode()}, func(w io.Writer) {

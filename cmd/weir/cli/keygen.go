@@ -24,18 +24,18 @@ const keygenUsage = "usage: weir keygen [sticky] FILE"
 
 // runKeygen implements `weir keygen [KIND] FILE`.
 func (p *Program) runKeygen(args []string) int {
-	var o commandOptions
+	var ifNotExists bool
 	var operands []string
 	for _, arg := range args {
-		if name, _, _ := strings.Cut(arg, "="); name == ifNotExistsOption {
-			o.setSwitch(&o.ifNotExists, arg)
-		} else {
+		if name, _, _ := strings.Cut(arg, "="); name != ifNotExistsOption {
 			operands = append(operands, arg)
+		} else if err := setSwitch(&ifNotExists, arg); err != nil {
+			fmt.Fprintf(p.Stderr, "weir: %v\n", err)
+			return exitUsage
 		}
 	}
-	o.warnOfUnclearSwitches(p.Stderr)
 	kind, err := parseKeygenArgs(operands)
-	if err == nil && o.ifNotExists {
+	if err == nil && ifNotExists {
 		err = kind.createIfMissing(operands[len(operands)-1], p.Stdout)
 	} else if err == nil {
 		err = createSecretFile(operands[len(operands)-1], kind.generate())

@@ -28,7 +28,7 @@ func keyvalSubcommands() []subcommand {
 			if slices.Contains(e.args[:min(len(e.args), 2)], "") { // an empty argument (perhaps an unset shell variable) would select all zones or keys
 				return &usageError{"an argument is empty; usage: weir keyval " + v.usage()}
 			}
-			return explainOldVersionError(v.handler(ctx, e))
+			return v.handler(ctx, e)
 		}
 	}
 	return list

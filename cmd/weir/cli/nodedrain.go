@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -101,12 +100,8 @@ func (e *commandInvocation) skipsDrainWait() bool {
 
 func (e *commandInvocation) startDrain(ctx context.Context) error {
 	if !e.opts.force {
-		if _, err := handover.StartEndpoint.Call(ctx, e.client, nil); !control.IsUnsupported(err) {
-			return err
-		}
-		if err := checkAddressesCanFailOver(ctx, e.client); err != nil {
-			return err
-		}
+		_, err := handover.StartEndpoint.Call(ctx, e.client, nil)
+		return err
 	}
 	_, err := lifecycle.DrainEndpoint.Call(ctx, e.client, nil)
 	return err
@@ -117,21 +112,12 @@ func (e *commandInvocation) setKeepLimit(ctx context.Context) error {
 	if e.opts.drainTimeout == nil || e.skipsDrainWait() {
 		return nil
 	}
-	state, err := connectionsOf(ctx, e.client)
+	state, err := handover.ConnectionsEndpoint.Call(ctx, e.client, nil)
 	if err != nil || len(state.Addresses) == 0 {
 		return err
 	}
 	_, err = handover.KeepLimitEndpoint.Send(ctx, e.client, nil, handover.KeepLimit{Seconds: e.opts.drainTimeout.Seconds()})
 	return err
-}
-
-// connectionsOf returns the zero value for an older node.
-func connectionsOf(ctx context.Context, c *control.Client) (handover.Connections, error) {
-	state, err := handover.ConnectionsEndpoint.Call(ctx, c, nil)
-	if control.IsUnsupported(err) {
-		return handover.Connections{}, nil
-	}
-	return state, err
 }
 
 // waitForDrain waits until the addresses and the clients have moved, the handover has failed, or --timeout expires. It prints progress.
@@ -193,12 +179,10 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 		return admin.Errorf(admin.Conflict, "drain canceled: the node was returned to service, or weir was restarted")
 	}
 	progress, err := handover.ProgressEndpoint.Call(ctx, c, nil)
-	if control.IsUnsupported(err) {
-		progress = progressOfOlderNode(&s)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
-	kept, err := connectionsOf(ctx, c)
+	kept, err := handover.ConnectionsEndpoint.Call(ctx, c, nil)
 	if err != nil {
 		return err
 	}
@@ -241,33 +225,6 @@ func (w *drainWatch) followKeptConnections(state handover.Connections) (kept int
 		}
 	}
 	return kept
-}
-
-// progressOfOlderNode stands in for handover.ProgressEndpoint, as far as the status tells.
-func progressOfOlderNode(s *monitor.Status) (p handover.Progress) {
-	if s.Cluster == nil {
-		return p
-	}
-	for _, ip := range s.Cluster.VirtualIPs {
-		pending := handover.PendingAddress{Address: "virtual IP " + ip.Address, State: handover.StateMoving, Reason: "no other node holds it"}
-		isHere := slices.ContainsFunc(ip.Nodes, func(n admin.NodeName) bool { return n.ID == s.ID })
-		if isHere && ip.Hook != nil {
-			pending.State = handover.StateHookRunning
-		}
-		if isHere || (len(ip.Nodes) == 0 && ip.Problem == "") {
-			p.Pending = append(p.Pending, pending)
-		}
-	}
-	if s.BGP != nil && s.BGP.NoOtherAnnouncer {
-		pending := handover.PendingAddress{Address: "the BGP routes", State: handover.StateNoSuccessor, Reason: "no other node announces"}
-		for _, session := range s.BGP.Sessions {
-			if session.IsEstablished() {
-				p.Pending = append(p.Pending, pending)
-				break
-			}
-		}
-	}
-	return p
 }
 
 // isStalled reports whether an address has been pending for too long.

@@ -20,7 +20,7 @@ func notifySubcommands() []subcommand {
 func testNotifications(ctx context.Context, e *commandInvocation) error {
 	r, err := monitor.NotifyTestEndpoint.Send(ctx, e.client, nil, admin.None{})
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	if err := e.printResult(r, func(w io.Writer) { writeNotifyTest(w, r.Runs) }); err != nil {
 		return err

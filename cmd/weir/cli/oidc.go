@@ -18,7 +18,7 @@ func logOutUser(ctx context.Context, e *commandInvocation) error {
 	user := e.args[0]
 	r, err := logins.LogoutEndpoint.Send(ctx, e.client, nil, logins.LogoutRequest{User: user})
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	if r.Ended == 0 {
 		return admin.Errorf(admin.NotFound, `%q has no session; give the claim "sub" or the e-mail address, or the name of a user without one`, user)

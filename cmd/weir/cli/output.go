@@ -8,16 +8,14 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/admin/compat"
 )
 
 // outputFormat is how a command prints results and errors.
 type outputFormat uint8
 
 const (
-	textOutput   outputFormat = iota
-	jsonOutput                // -o json: the documents of API version 2
-	jsonV1Output              // --json: the documents of version 1
+	textOutput outputFormat = iota
+	jsonOutput              // -o json: the documents of the API
 )
 
 // outputFormatOf returns the format that the command line asks for, without parsing it, so that a parse error is printed in that
@@ -28,12 +26,6 @@ func outputFormatOf(args []string) (format outputFormat) {
 		switch {
 		case arg == "--":
 			return format
-		case arg == "--json", strings.HasPrefix(arg, "--json="):
-			if isOn, _ := switchState(arg); isOn {
-				format = jsonV1Output
-			} else if format == jsonV1Output {
-				format = textOutput
-			}
 		case arg == "-ojson", arg == "-o=json", arg == "--output=json", arg == "json" && followsOption:
 			format = jsonOutput
 		}
@@ -67,9 +59,6 @@ func (e *commandInvocation) printResult(result any, f func(w io.Writer)) error {
 }
 
 func (e *commandInvocation) writeJSON(w io.Writer, document any) error {
-	if e.opts.output == jsonV1Output {
-		document = compat.Output(document)
-	}
 	var text strings.Builder
 	j := json.NewEncoder(&text)
 	j.SetEscapeHTML(false)

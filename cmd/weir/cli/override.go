@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -14,16 +13,16 @@ import (
 )
 
 // fetchOverrides returns the runtime overrides of the configuration for one upstream, or for all if name is empty. It
-// returns none if the running weir is too old to report them, or is reached through an api location without roles.
+// returns none if weir is reached through an api location without roles.
 func fetchOverrides(ctx context.Context, c *control.Client, name string) ([]servers.Override, error) {
 	list, err := servers.OverridesEndpoint.Call(ctx, c, nil)
-	if control.IsUnsupported(err) || admin.CodeOf(err) == admin.Forbidden {
+	if admin.CodeOf(err) == admin.Forbidden {
 		return nil, nil
 	}
 	return slices.DeleteFunc(list, func(o servers.Override) bool { return name != "" && o.Upstream != name }), err
 }
 
-// upstreamWithOverrides is an element of `weir upstream list --json`.
+// upstreamWithOverrides is an element of `weir upstream list -o json`.
 type upstreamWithOverrides struct {
 	servers.Upstream
 	Overrides []servers.Override `json:"overrides,omitempty"`
@@ -89,11 +88,11 @@ func resetUpstream(ctx context.Context, e *commandInvocation) error {
 func resetAbsentAddresses(ctx context.Context, e *commandInvocation) error {
 	overrides, err := servers.OverridesEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	var upstreams []string
 	for _, o := range overrides {
-		if o.AdminState != "" { // an older weir marks none as absent, and should say so
+		if o.Absent {
 			upstreams = append(upstreams, o.Upstream)
 		}
 	}
@@ -122,8 +121,7 @@ func (e *commandInvocation) reset(ctx context.Context, upstream, server string) 
 	if e.opts.onlyAbsent {
 		params["absent"] = "true"
 	}
-	done, err := servers.ResetEndpoint.Call(ctx, e.client, params)
-	return done, explainUnknownName(explainOldVersionError(err), "absent", "--absent")
+	return servers.ResetEndpoint.Call(ctx, e.client, params)
 }
 
 func (e *commandInvocation) printResetResult(done servers.ResetResult, textIfNone string) error {
@@ -139,25 +137,6 @@ func (e *commandInvocation) printResetResult(done servers.ResetResult, textIfNon
 			fmt.Fprintln(w, escapeUnprintable(done.Note))
 		}
 	})
-}
-
-// explainOldVersionError replaces the error that an older weir returns for an unknown request.
-func explainOldVersionError(err error) error {
-	if control.IsUnsupported(err) {
-		return errors.New(`the running weir is an older version that lacks this command; run "weir upgrade" first`)
-	}
-	return err
-}
-
-// explainUnknownName replaces the error that an older weir returns for the field or query parameter that an option sets.
-func explainUnknownName(err error, name, option string) error {
-	if admin.CodeOf(err) != admin.BadRequest {
-		return err
-	}
-	if text := err.Error(); strings.Contains(text, `unknown field "`+name+`"`) || strings.Contains(text, `unknown query parameter "`+name+`"`) {
-		return fmt.Errorf(`the running weir is an older version that lacks %s; run "weir upgrade" first`, option)
-	}
-	return err
 }
 
 // serverArgCompletions returns the completions of a subcommand's SERVER argument.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -95,18 +94,12 @@ func startRelease(ctx context.Context, e *commandInvocation) error {
 	if d := e.opts.drainTimeout; d != nil {
 		spec.TimeoutMS = d.Milliseconds()
 	}
-	if err := e.checkReleaseCanDrain(ctx); err != nil {
-		return err
-	}
 	spec.IgnoreNodes = e.opts.ignoredNodes
 	s, err := release.StartEndpoint.Send(ctx, e.client, nil, spec)
-	return e.printRelease(&s, explainUnknownName(err, "ignore_nodes", "--ignore-node"))
+	return e.printRelease(&s, err)
 }
 
 func promoteRelease(ctx context.Context, e *commandInvocation) error {
-	if err := e.checkReleaseCanDrain(ctx); err != nil {
-		return err
-	}
 	params := admin.Params{"upstream": e.args[0], "action": "promote"}
 	if d := e.opts.untilIdle; d != nil {
 		params["until_idle_ms"] = strconv.FormatInt(d.Milliseconds(), 10)
@@ -118,25 +111,13 @@ func promoteRelease(ctx context.Context, e *commandInvocation) error {
 		params["ignore_nodes"] = strings.Join(nodes, ",")
 	}
 	s, err := release.ActionEndpoint.Call(ctx, e.client, params)
-	return e.printRelease(&s, explainUnknownName(err, "ignore_nodes", "--ignore-node"))
-}
-
-// checkReleaseCanDrain returns an error if an older weir would ignore --until-idle, and so end the sessions.
-func (e *commandInvocation) checkReleaseCanDrain(ctx context.Context) error {
-	if e.opts.untilIdle == nil {
-		return nil
-	}
-	usage, err := fetchUsage(ctx, e.client, e.args[0])
-	if err == nil && usage == nil {
-		return errors.New(`the running weir is an older version that lacks --until-idle; run "weir upgrade" first`)
-	}
-	return err
+	return e.printRelease(&s, err)
 }
 
 // printRelease prints a canary release's status after a command, or returns err if the command failed.
 func (e *commandInvocation) printRelease(s *release.Status, err error) error {
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(s, func(w io.Writer) { fmt.Fprintln(w, escapeUnprintable(canaryReleaseSummary(s))) })
 }
@@ -171,7 +152,7 @@ func canaryReleaseSummary(s *release.Status) string {
 func showReleases(ctx context.Context, e *commandInvocation) error {
 	list, err := release.ListEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	seen := map[string]bool{}
 	list = slices.DeleteFunc(list, func(s release.Status) bool {

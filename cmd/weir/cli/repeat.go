@@ -102,7 +102,7 @@ func createTokenIfMissing(ctx context.Context, e *commandInvocation, q tokens.Cr
 		list, err := tokens.ListEndpoint.Call(ctx, e.client, nil)
 		i := slices.IndexFunc(list, func(t tokens.Info) bool { return t.Name == q.Name && !t.Expired })
 		if i < 0 {
-			return false, explainOldVersionError(err)
+			return false, err
 		}
 		existing = list[i]
 		return existing.Role == q.Role && max(existing.Expires.Sub(existing.Created), 0) == lifetime, nil

@@ -2,17 +2,14 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -88,15 +85,11 @@ func showRequests(ctx context.Context, e *commandInvocation) error {
 	}
 	id := strings.Join(e.args, "")
 	query := e.opts.requestFilter.query(id)
-	if e.opts.output == jsonV1Output {
-		query[monitor.TraceDefaultParam] = monitor.TraceDefaultV1
+	if _, err := monitor.ParseTraceQuery(query); err != nil {
+		return &usageError{err.Error()}
 	}
-	r, err := fetchTraces(ctx, e.client, query)
+	r, err := monitor.TracesEndpoint.Call(ctx, e.client, query)
 	switch {
-	case control.IsUnsupported(err):
-		return errors.New(`the running weir is an older version without "weir requests"; run "weir upgrade" first`)
-	case admin.CodeOf(err) == admin.BadParameter && len(kinds) > 0: // the parameters have been checked here
-		return fmt.Errorf(`the running weir is an older version without "weir requests --%s"; run "weir upgrade" first`, kinds[0])
 	case err != nil:
 		return err
 	case id != "" && len(r.Requests) == 0:
@@ -144,36 +137,11 @@ func hintAtOtherRequests(ctx context.Context, e *commandInvocation, isListEmpty 
 		params["kind"] = string(other.kind)
 		params["limit"] = "1"
 		r, err := monitor.TracesEndpoint.Call(ctx, e.client, params)
-		if err != nil { // such as from an older version; the list itself is complete
+		if err != nil { // the list itself is complete
 			return
 		}
 		if len(r.Requests) > 0 {
 			fmt.Fprintf(e.errOut, "%s; add --%s to list them\n", other.text, other.kind)
 		}
 	}
-}
-
-// fetchTraces returns the traces that params select. It applies monitor.TraceDefaultParam itself if the running weir lacks that.
-func fetchTraces(ctx context.Context, c *control.Client, params admin.Params) (monitor.TraceList, error) {
-	q, err := monitor.ParseTraceQuery(params)
-	if err != nil {
-		return monitor.TraceList{}, &usageError{err.Error()}
-	}
-	if !q.OnlyVersion1 {
-		delete(params, monitor.TraceDefaultParam)
-	}
-	r, err := monitor.TracesEndpoint.Call(ctx, c, params)
-	if q.OnlyVersion1 && admin.CodeOf(err) == admin.BadRequest {
-		delete(params, monitor.TraceDefaultParam)
-		params["limit"] = strconv.Itoa(monitor.MaxTraceLimit)
-		r, err = monitor.TracesEndpoint.Call(ctx, c, params)
-	}
-	for i := range r.Requests {
-		r.Requests[i].FillDerivedFields()
-	}
-	if q.OnlyVersion1 {
-		r.Requests = slices.DeleteFunc(r.Requests, func(t monitor.TracedRequest) bool { return !monitor.IsInVersion1(&t.Traced) })
-		r.Requests = r.Requests[:min(len(r.Requests), q.Limit)]
-	}
-	return r, err
 }

@@ -25,7 +25,7 @@ func writeRequests(w io.Writer, list []monitor.TracedRequest) {
 		r := &list[i]
 		var attempts []string
 		for _, a := range r.Attempts {
-			attempts = append(attempts, attemptText(r, &a)+waitText(&a))
+			attempts = append(attempts, attemptText(&a)+waitText(&a))
 		}
 		if n := len(attempts); n > 3 {
 			attempts = []string{attempts[0], fmt.Sprint(n-2, " more"), attempts[n-1]}
@@ -108,13 +108,8 @@ func outcomeText(r *monitor.TracedRequest) string {
 }
 
 // attemptText returns "server: outcome" for one upstream attempt of a traced request.
-func attemptText(r *monitor.TracedRequest, a *lb.TracedAttempt) string {
-	hasNoServer := a.Server == r.Upstream && !strings.Contains(a.Server, ":")
-	message := cmp.Or(a.Message, a.Error)
-	if hasNoServer && message == "no connection" { // from an older node, which does not record the cause
-		return a.Server + ": no server available"
-	}
-	return a.Server + ": " + cmp.Or(message, "status "+strconv.Itoa(a.Status))
+func attemptText(a *lb.TracedAttempt) string {
+	return a.Server + ": " + cmp.Or(a.Message, a.Error, "status "+strconv.Itoa(a.Status))
 }
 
 // waitText says what a slow attempt has waited for, or is empty.
@@ -151,7 +146,7 @@ func writeRequest(w io.Writer, r *monitor.TracedRequest) {
 		}
 	}
 	for i, a := range r.Attempts {
-		text := attemptText(r, &a)
+		text := attemptText(&a)
 		if a.QueueMS > 0 {
 			text += fmt.Sprintf(", queue %d ms", a.QueueMS)
 		}

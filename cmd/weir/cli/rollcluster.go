@@ -26,7 +26,7 @@ func (c remoteCluster) Usage(ctx context.Context, upstream, server, rollID strin
 	ctx, cancel := context.WithTimeout(ctx, upstreamRequestTimeout)
 	defer cancel()
 	usage, err := servers.UsageEndpoint.Call(ctx, c.client, admin.Params{"upstream": upstream, "server": server, "roll": rollID})
-	return usage, explainOldVersionError(markIfTemporary(err))
+	return usage, markIfTemporary(err)
 }
 
 // AllUsage implements roll.Cluster.
@@ -34,7 +34,7 @@ func (c remoteCluster) AllUsage(ctx context.Context) ([]idle.UpstreamUsage, erro
 	ctx, cancel := context.WithTimeout(ctx, upstreamRequestTimeout)
 	defer cancel()
 	list, err := servers.AllUsageEndpoint.Call(ctx, c.client, nil)
-	return list, explainOldVersionError(markIfTemporary(err))
+	return list, markIfTemporary(err)
 }
 
 // SetAdminState implements roll.Cluster.
@@ -73,7 +73,7 @@ func (c remoteCluster) LastReport(ctx context.Context, upstream string) (rollrep
 // PutReport implements roll.Cluster.
 func (c remoteCluster) PutReport(ctx context.Context, upstream string, report rollreport.Report) error {
 	_, err := rolls.ReportEndpoint.Send(ctx, c.client, admin.Params{"upstream": upstream}, report)
-	return explainOldVersionError(markIfTemporary(err))
+	return markIfTemporary(err)
 }
 
 // markIfTemporary wraps err in a roll.TemporaryError unless weir has refused the request for good.

@@ -162,11 +162,8 @@ func (r *rollingUpgrade) skipImpairedNodes() {
 
 // impairmentOf returns why a node cannot act for the cluster, as a phrase that follows its name, or "".
 func impairmentOf(m *members.Member) string {
-	switch {
-	case !m.Alive:
+	if !m.Alive {
 		return "is unreachable"
-	case m.Capabilities == 0: // the local node runs an older version, which does not report them
-		return ""
 	}
 	return m.Capabilities.Lacks(m.RequiredCapabilities())
 }
@@ -178,22 +175,14 @@ func (r *rollingUpgrade) includes(id string) bool {
 
 // preflightNodes makes every node test the new binary and its configuration.
 func (r *rollingUpgrade) preflightNodes(ctx context.Context) error {
-	var older []members.Member
 	for _, m := range r.nodes {
 		limit, cancel := context.WithTimeout(ctx, commandTimeout)
 		_, err := lifecycle.UpgradeNodeEndpoint.Send(limit, r.client, admin.Params{"node": m.ID},
 			lifecycle.UpgradeRequest{UpgradeOptions: r.upgradeOpts, Check: true})
 		cancel()
-		if failure, ok := errors.AsType[*admin.Error](err); ok && failure.Code == admin.NodeVersionsTooOld {
-			older = append(older, m)
-		} else if err != nil {
+		if err != nil {
 			return fmt.Errorf("no node was restarted, because the check failed on node %s: %w", m, err)
 		}
-	}
-	if older != nil {
-		return &admin.Error{Code: admin.NodeVersionsTooOld, Text: fmt.Sprintf(
-			"no node was restarted, because these nodes run a version without rolling upgrades: %s; "+
-				"install the new binary there and restart weir manually", memberNames(older))}
 	}
 	return nil
 }

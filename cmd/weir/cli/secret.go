@@ -33,7 +33,7 @@ func secretSubcommands() []subcommand {
 func listSecrets(ctx context.Context, e *commandInvocation) error {
 	list, err := rollout.ListSecretsEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(list, func(w io.Writer) {
 		if len(list.Secrets) == 0 {
@@ -80,7 +80,7 @@ func setSecret(ctx context.Context, e *commandInvocation) error {
 	defer cancel()
 	result, err := rollout.SetSecretEndpoint.Send(ctx, e.client, admin.Params{"name": name}, request)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	if result.Rollout != nil {
 		return followSecretRollout(ctx, e, result)
@@ -117,7 +117,7 @@ func removeSecret(ctx context.Context, e *commandInvocation) error {
 	}
 	result, err := rollout.RemoveSecretEndpoint.Call(ctx, e.client, admin.Params{"name": name})
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(result, func(w io.Writer) { fmt.Fprintln(w, "removed secret", name) })
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
-	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/monitor"
 	"github.com/weir-lb/weir/node/setup"
 )
@@ -37,7 +36,7 @@ func nodeSetupOptions() []string {
 func initOptions() []string { return append(nodeSetupOptions(), "--virtual-ip") }
 func joinOptions() []string { return append(nodeSetupOptions(), "--accept-shared-config", "--witness") }
 
-// setupResult is the output of `weir cluster init` and `weir cluster join` with --json.
+// setupResult is the output of `weir cluster init` and `weir cluster join` with -o json.
 type setupResult struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
@@ -77,9 +76,6 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	running, err := e.runningStatus(ctx)
-	if err == nil && running != nil && e.ignoresBootstrapFile(ctx) {
-		err = plan.OmitJoin()
-	}
 	if err == nil {
 		err = plan.Apply()
 	}
@@ -130,12 +126,6 @@ func (e *commandInvocation) printInitResult(plan *setup.PendingFileChanges, runn
 		fmt.Fprintf(w, "or run this on each other machine; the token contains the cluster secret, so keep it private:\n"+
 			"  sudo weir cluster join %s\n", result.Token)
 	})
-}
-
-// ignoresBootstrapFile reports whether the running weir may be older than cluster.BootstrapFile. Those versions report no capabilities.
-func (e *commandInvocation) ignoresBootstrapFile(ctx context.Context) bool {
-	nodes, err := members.ListEndpoint.Call(ctx, e.client, nil)
-	return err != nil || len(nodes) == 0 || nodes[0].Capabilities == 0
 }
 
 // configOptions returns the config.Load options that correspond to the -c, -p and -g flags.

@@ -29,8 +29,8 @@ type statusReport struct {
 	upstreams []servers.Upstream
 }
 
-// fetchStatusReport queries the running weir and builds a status report. The list of upstreams can have megabytes, so
-// without withUpstreams it is fetched only from an older weir.
+// fetchStatusReport queries the running weir and builds a status report. The list of upstreams can have megabytes, so it is
+// fetched only with withUpstreams.
 func fetchStatusReport(ctx context.Context, c *control.Client, withUpstreams bool) (r statusReport, err error) {
 	r.Status, err = monitor.StatusEndpoint.Call(ctx, c, nil)
 	if err != nil {
@@ -43,17 +43,13 @@ func fetchStatusReport(ctx context.Context, c *control.Client, withUpstreams boo
 		}
 	}
 	r.members = members.WithoutReplaced(r.members)
-	if withUpstreams || r.Status.Upstreams == nil {
+	if withUpstreams {
 		r.upstreams, err = servers.ListEndpoint.Call(ctx, c, nil)
 		if err != nil {
 			return r, err
 		}
 	}
 	h, err := monitor.HealthEndpoint.Call(ctx, c, nil)
-	if control.IsUnsupported(err) {
-		h = monitor.HealthFromStatus(time.Now(), r.Status, r.members, r.upstreams)
-		err = nil
-	}
 	r.setHealth(h)
 	return r, err
 }
@@ -76,7 +72,7 @@ func showStatus(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	r.Rolls, err = rolls.ListEndpoint.Call(ctx, e.client, nil)
-	if err != nil && !control.IsUnsupported(err) {
+	if err != nil {
 		return err
 	}
 	err = e.printResult(r.StatusReport, func(w io.Writer) {
@@ -201,10 +197,9 @@ func (r *statusReport) summary() string {
 		}
 		parts = append(parts, fmt.Sprintf("nodes: %d, %s", len(r.members), leader))
 	}
-	counts := cmp.Or(r.Status.Upstreams, new(servers.CountsOf(r.upstreams)))
 	if r.Witness {
 		parts = append(parts, "this node is a witness")
-	} else {
+	} else if counts := r.Status.Upstreams; counts != nil {
 		parts = append(parts, fmt.Sprintf("upstreams: %d, servers up: %d of %d", counts.Total, counts.ServersUp, counts.Servers))
 	}
 	if len(r.Certificates) > 0 {

@@ -3,8 +3,6 @@ package cli
 import (
 	"flag"
 	"fmt"
-	"io"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -20,44 +18,15 @@ func parseSwitchValue(text string) (isOn, ok bool) {
 	return false, false
 }
 
-// switchState returns the state that an option of the form NAME or NAME=VALUE gives a switch.
-//
-// A value such as that of an unset shell variable is unclear. Scripts have always been able to pass one, so it is no error. It must not
-// lift a guard, so it turns --force off, but --dry-run on. It has never selected JSON.
-func switchState(option string) (isOn, isClear bool) {
+// setSwitch sets a switch as an option of the form NAME or NAME=VALUE says. An empty value, as from an unset shell variable, is an error.
+func setSwitch(target *bool, option string) error {
 	name, value, hasValue := strings.Cut(option, "=")
-	if !hasValue {
-		return true, true
+	isOn, ok := parseSwitchValue(value)
+	if hasValue && !ok {
+		return fmt.Errorf("invalid value %q for %s; use true or false", value, name)
 	}
-	if isOn, ok := parseSwitchValue(value); ok {
-		return isOn, true
-	}
-	offUnlessTrue := []string{
-		"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json",
-		"--no-watch", "--resume", "--all-upstreams", "--witness",
-	}
-	return !slices.Contains(offUnlessTrue, name), false
-}
-
-// setSwitch sets a switch as an option of the form NAME or NAME=VALUE says.
-func (o *commandOptions) setSwitch(target *bool, option string) {
-	isOn, isClear := switchState(option)
-	*target = isOn
-	if !isClear {
-		o.unclearSwitches = append(o.unclearSwitches, option)
-	}
-}
-
-// warnOfUnclearSwitches says how such values were taken, unless the standard error is for JSON.
-func (o *commandOptions) warnOfUnclearSwitches(stderr io.Writer) {
-	if o.printsJSON() {
-		return
-	}
-	for _, option := range o.unclearSwitches {
-		name, value, _ := strings.Cut(option, "=")
-		isOn, _ := switchState(option)
-		fmt.Fprintf(stderr, "weir: [warn] %s=%q is neither true nor false, and counts as %t\n", name, value, isOn)
-	}
+	*target = isOn || !hasValue
+	return nil
 }
 
 // switchFlag is a boolean flag of package flag that accepts the values of parseSwitchValue.

@@ -2,29 +2,19 @@ package cli
 
 import (
 	"os"
-	"slices"
-	"strings"
 	"testing"
 )
 
 func TestEverySwitchTakesAValue(t *testing.T) {
 	t.Parallel()
-	offUnlessTrue := []string{
-		"--force", "--now", "--skip-impaired", "--continue-on-timeout", "--accept-shared-config", "--json",
-		"--no-watch", "--resume", "--all-upstreams", "--witness",
-	}
 	for name, target := range new(commandOptions).targets() {
 		if _, isSwitch := target.(*bool); !isSwitch {
 			continue
 		}
 		expect := func(want bool, args ...string) {
 			e := &commandInvocation{}
-			e.opts.output = outputFormatOf(args)
 			err := e.parseArgs(args)
 			got := *e.opts.targets()[name].(*bool)
-			if name == "--json" {
-				got = e.opts.printsJSON()
-			}
 			if err != nil || got != want {
 				t.Errorf("%q: got %t, %v", args, got, err)
 			}
@@ -38,20 +28,18 @@ func TestEverySwitchTakesAValue(t *testing.T) {
 			expect(false, name, name+"="+value)
 		}
 		for _, value := range []string{"", "none", "client"} {
-			expect(!slices.Contains(offUnlessTrue, name), name+"="+value)
+			if err := new(commandInvocation).parseArgs([]string{name + "=" + value}); err == nil {
+				t.Errorf("%s=%s was accepted", name, value)
+			}
 		}
 	}
 }
 
-func TestUnclearSwitchValueIsReported(t *testing.T) {
-	t.Parallel()
-	const warning = `--linearizable="" is neither true nor false, and counts as true`
-	if got := runSimulated(t, fakeMachine{}, "config version --linearizable="); !strings.Contains(got, warning) {
-		t.Error(got)
-	}
-	if got := runSimulated(t, fakeMachine{}, "config version --linearizable= -o json"); strings.Contains(got, "neither") {
-		t.Error(got)
-	}
+func TestInvalidSwitchValueIsUsageError(t *testing.T) {
+	d := newSiteDir(t)
+	d.expect("config apply ./site.conf --dry-run=maybe", exitUsage, `invalid value "maybe" for --dry-run; use true or false`)
+	d.expect("node drain --force=", exitUsage, `invalid value "" for --force`)
+	d.expect("keygen ./key --if-not-exists=", exitUsage, `invalid value "" for --if-not-exists`)
 }
 
 func TestKeygenSwitchTakesAValue(t *testing.T) {

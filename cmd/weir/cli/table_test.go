@@ -75,7 +75,12 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 			},
 		},
 	}
-	now.setHealth(monitor.HealthFromStatus(time.Now(), now.Status, now.members, now.upstreams))
+	problem := admin.Problem{Severity: admin.Warning, Component: bad, Nodes: []string{bad}, Text: bad, Cause: bad, Action: bad}
+	now.setHealth(monitor.Health{
+		Coverage: admin.Coverage{Nodes: []string{bad, bad}, Missing: []admin.MissingNode{{Node: bad, Reason: bad}}},
+		Problems: []admin.Problem{problem, problem, problem},
+		Notices:  []admin.Problem{problem},
+	})
 	now.write(&out)
 	f := ratesBetweenSamples(&monitor.Snapshot{}, new(now.snapshot(time.Time{})))
 	out.WriteString(strings.Join(append(f.headerLines(), f.upstreamTable(0)...), "\n") + "\n")

@@ -42,7 +42,7 @@ func createToken(ctx context.Context, e *commandInvocation) error {
 func sendTokenRequest(ctx context.Context, e *commandInvocation, q tokens.CreateRequest) error {
 	result, err := tokens.CreateEndpoint.Send(ctx, e.client, nil, q)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	if e.opts.printsJSON() {
 		return e.writeJSON(e.out, struct {
@@ -67,7 +67,7 @@ func sendTokenRequest(ctx context.Context, e *commandInvocation, q tokens.Create
 func listTokens(ctx context.Context, e *commandInvocation) error {
 	list, err := tokens.ListEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(list, func(w io.Writer) { writeTokens(w, list) })
 }
@@ -99,5 +99,5 @@ func revokeToken(ctx context.Context, e *commandInvocation) error {
 		return &usageError{err.Error()}
 	}
 	result, err := tokens.RevokeEndpoint.Call(ctx, e.client, admin.Params{"name": name})
-	return e.printChangeResult(result, explainOldVersionError(err), "revoked token %s", name)
+	return e.printChangeResult(result, err, "revoked token %s", name)
 }

@@ -30,11 +30,6 @@ func takeTopSample(ctx context.Context, c *control.Client) (monitor.Snapshot, er
 	}
 	s := r.snapshot(time.Now()) // take the time first, because unresponsive nodes may delay the query below
 	s.Activity, err = monitor.ActivityEndpoint.Call(ctx, c, nil)
-	if control.IsUnsupported(err) { // an older weir lacks this query; show only the local node
-		s.Activity.Nodes = []string{"this node"}
-		s.Activity.ByNode = []monitor.NodeActivity{monitor.NewNodeActivity(r.Traffic, r.upstreams)}
-		return s, nil
-	}
 	return s, err
 }
 

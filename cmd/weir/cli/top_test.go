@@ -28,7 +28,7 @@ func twoSamples() (before, now monitor.Snapshot) {
 		m := statusReport{upstreams: []servers.Upstream{{Name: "app", Queued: 4, Servers: list}}}
 		m.Version = "0.1"
 		m.Traffic = monitor.TrafficStatus{Accepted: int64(7 * n), Active: 40, Idle: 30, Requests: int64(123456 * n), InFlight: 10}
-		m.setHealth(monitor.HealthFromStatus(takenAt, m.Status, nil, m.upstreams))
+		m.Problems = []admin.Problem{{Severity: admin.Warning, Text: "app: 10.0.1.2:80 is unhealthy", Cause: "status 503", Since: at}}
 		node := monitor.NewNodeActivity(m.Traffic, m.upstreams)
 		counts := stats.Counts{Classes: [6]uint64{2: 990 * n, 5: 10 * n}, FailedAttempts: 3 * n}
 		counts.Latency.Record(400*time.Microsecond, 900*n)

@@ -35,7 +35,7 @@ func startTrace(ctx context.Context, e *commandInvocation) error {
 	}
 	r, err := tracing.StartEndpoint.Send(ctx, e.client, nil, q)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(r, func(w io.Writer) { writeTraceResult(w, &r) })
 }
@@ -43,7 +43,7 @@ func startTrace(ctx context.Context, e *commandInvocation) error {
 func stopTrace(ctx context.Context, e *commandInvocation) error {
 	r, err := tracing.StopEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(r, func(w io.Writer) { writeTraceResult(w, &r) })
 }
@@ -51,7 +51,7 @@ func stopTrace(ctx context.Context, e *commandInvocation) error {
 func showTraceStatus(ctx context.Context, e *commandInvocation) error {
 	r, err := tracing.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
-		return explainOldVersionError(err)
+		return err
 	}
 	return e.printResult(r, func(w io.Writer) { writeTraceRule(w, r.Rule) })
 }

@@ -181,7 +181,10 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 	var words []string
 	for _, word := range e.args[2:] {
 		name, state, hasValue := strings.Cut(word, "=")
-		if hasValue && (name == "admin_state" || name == "order") { // "order" is the name in API version 1
+		if hasValue && name == "order" {
+			return &usageError{fmt.Sprintf("invalid parameter %q; use %q", word, "admin_state="+state)}
+		}
+		if hasValue && name == "admin_state" {
 			edit.AdminState = &state
 			edit.Reason = e.opts.changeReason
 			continue
@@ -223,8 +226,7 @@ func adminStateHandler(kind string) func(context.Context, *commandInvocation) er
 func (e *commandInvocation) setAdminState(ctx context.Context, kind string) (admin.Result, error) {
 	e.client.Reason = "" // it is in the body
 	edit := servers.ServerEdit{AdminState: &kind, Reason: e.opts.changeReason, UntilGone: e.opts.untilGone}
-	result, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
-	return result, explainUnknownName(err, "until_gone", "--until-gone")
+	return servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
 }
 
 func removeServer(ctx context.Context, e *commandInvocation) error {

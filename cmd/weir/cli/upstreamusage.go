@@ -16,17 +16,13 @@ import (
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
-// fetchUsage returns the use of one upstream by all nodes, or of all upstreams if name is empty. It returns nil if the running weir is too
-// old to report that.
+// fetchUsage returns the use of one upstream by all nodes, or of all upstreams if name is empty.
 func fetchUsage(ctx context.Context, c *control.Client, name string) (list []idle.UpstreamUsage, err error) {
 	if name == "" {
 		list, err = servers.AllUsageEndpoint.Call(ctx, c, nil)
 	} else {
 		list = make([]idle.UpstreamUsage, 1)
 		list[0], err = servers.UsageEndpoint.Call(ctx, c, admin.Params{"upstream": name})
-	}
-	if control.IsUnsupported(err) {
-		return nil, nil
 	}
 	return list, err
 }
@@ -90,10 +86,7 @@ func writeUsageNotes(w io.Writer, usage []idle.UpstreamUsage) {
 			fmt.Fprintln(w, escapeUnprintable(u.Name+": sticky misses: "+stickyMissesText(u.StickyMisses)))
 		}
 	}
-	switch {
-	case usage == nil:
-		fmt.Fprintln(w, "the counters are those of one node, which runs an older version")
-	case len(usage) > 0 && len(usage[0].Unknown) > 0:
+	if len(usage) > 0 && len(usage[0].Unknown) > 0 {
 		fmt.Fprintln(w, escapeUnprintable("the counters are incomplete, because "+strings.Join(usage[0].Unknown, ", and ")))
 	}
 }

@@ -40,9 +40,7 @@ func shapeOf(path string, t reflect.Type, options string, names jsonrename.Names
 		return leaf(t.Kind().String())
 	}
 	for _, f := range names.Fields(t) {
-		if f.OtherName != jsonrename.Omit {
-			lines = append(lines, shapeOf(path+"."+f.OtherName, f.Type, f.Options, names)...)
-		}
+		lines = append(lines, shapeOf(path+"."+f.OtherName, f.Type, f.Options, names)...)
 	}
 	return append(lines, leaf("object")...)
 }

@@ -11,8 +11,7 @@
 //	transfer.go  backups and upgrades; upgrade.go registers the latter with the node
 //	routes.go    the query; service.go has the wiring, the controller and the health problems
 //
-// The log is not in the Raft state. It must accept entries without a quorum and from a node that is leaving, and a document that
-// every change writes would keep older binaries from opening the data directory. Instead every node has the whole log. A node
-// sends each new record to the others and waits briefly for them, and regularly fetches the records that it lacks. Merging is
-// commutative and idempotent, so all nodes converge, and a restored backup only adds to the log.
+// The log is not in the Raft state. It must accept entries without a quorum and from a node that is leaving. Instead every node
+// has the whole log. A node sends each new record to the others and waits briefly for them, and regularly fetches the records that it
+// lacks. Merging is commutative and idempotent, so all nodes converge, and a restored backup only adds to the log.
 package audit

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-lb/weir/node/store"
 )
 
-// A partial certificate lacks names that the CA could not validate. It has the ID of the complete one, so that older binaries serve it
-// too. Its document retains the earlier certificates for the missing names, which those binaries ignore.
+// A partial certificate lacks names that the CA could not validate. It has the ID of the complete one. Its document retains the
+// earlier certificates for the missing names.
 
 // retainedPair is the stored form of a retained certificate.
 type retainedPair struct {

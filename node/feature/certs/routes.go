@@ -3,7 +3,6 @@ package certs
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 
 	"github.com/weir-lb/weir/config"
@@ -58,7 +57,7 @@ type Service struct {
 	balancer  balancerAPI
 	installer *Installer
 	problems  problemCache
-	listQuery *admin.Query[url.Values, []Info]
+	listQuery *admin.Query[admin.None, []Info]
 	usesQuery *admin.Query[string, bool] // takes "managed:ID"
 }
 
@@ -66,7 +65,8 @@ type Service struct {
 func New(env *admin.Env) *Service {
 	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
 	svc.installer = NewInstaller(env.Cluster.Store(), env.Balancer.ManagedCertificates(), env.Log)
-	svc.listQuery = admin.NewPathQuery(env, "certificates", func(url.Values) []Info { return svc.localCertificates() })
+	svc.listQuery = admin.NewQuery(env, "certificates", func(admin.None) []Info { return svc.localCertificates() })
+	svc.listQuery.AddPath(env, "certificates")
 	svc.usesQuery = admin.NewQuery(env, "uses-certificate", svc.usesCertificate)
 	env.Cluster.AddBeforeServingHook(svc.installer.Sync)
 	return svc
@@ -123,7 +123,7 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 		return list, nil
 	}
 	all := []Info{}
-	lists, coverage := svc.listQuery.All(r.Context(), svc.env.ServingNodes(), nil)
+	lists, coverage := svc.listQuery.All(r.Context(), svc.env.ServingNodes(), admin.None{})
 	for i, list := range lists {
 		for _, c := range list {
 			c.Node = coverage.Nodes[i]

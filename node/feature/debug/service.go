@@ -135,8 +135,6 @@ func (svc *Service) fetchPart(ctx context.Context, n admin.Node, request partReq
 		return part, err
 	})
 	switch {
-	case admin.CodeOf(err) == admin.NodeVersionsTooOld:
-		part = Part{Error: admin.ReasonOlderVersion}
 	case admin.CodeOf(err) == admin.NodeUnreachable, errors.Is(err, errTimeout) && !n.Self:
 		part = Part{Error: admin.ReasonUnreachable}
 	case err != nil:

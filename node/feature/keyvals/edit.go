@@ -222,12 +222,11 @@ func planKeyvalChange(z *keyval.Zone, c *Change, plan keyvalUpdateFunc) (*planne
 	return p, nil
 }
 
-// commitKeyvalChange applies a keyval change and records it in the history, atomically if the zone is replicated. The
-// change is applied even if it cannot be recorded, as on a cluster with older nodes.
+// commitKeyvalChange applies a keyval change and records it in the history, atomically if the zone is replicated. A change to
+// another zone is applied even if it cannot be recorded.
 func (svc *Service) commitKeyvalChange(
 	ctx context.Context, w admin.WriteOptions, z *keyval.Zone, p *plannedKeyvalChange, history state.Batch,
 ) (admin.Result, error) {
-	const notRecorded = "the change cannot be undone, because it was not recorded in the history: "
 	if !z.Shared {
 		switch err := z.Apply(p.Change); {
 		case errors.Is(err, keyval.ErrExists), errors.Is(err, keyval.ErrNotFound), errors.Is(err, keyval.ErrETagMismatch):
@@ -238,7 +237,7 @@ func (svc *Service) commitKeyvalChange(
 		result, err := svc.env.Propose(ctx, w, state.Command{Change: &history})
 		result.Note = "" // it is about the history entry, not the change
 		if err != nil {
-			result.Note = notRecorded + "recording keyval history requires a quorum and a current version of weir on all nodes"
+			result.Note = "the change cannot be undone, because it was not recorded in the history: recording keyval history requires a quorum"
 		}
 		return result, nil
 	}
@@ -248,13 +247,7 @@ func (svc *Service) commitKeyvalChange(
 	if p.current != nil {
 		command.IfKeyval = &state.KeyvalCondition{Zone: p.zone, Key: p.current.Key, Entry: *ReplicatedEntry(p.current)}
 	}
-	result, err := svc.env.Propose(ctx, w, command)
-	if admin.CodeOf(err) == admin.NodeVersionsTooOld {
-		command.Change = change
-		result, err = svc.env.Propose(ctx, w, command)
-		result.AddNote(notRecorded + "some nodes run an older version of weir")
-	}
-	return result, err
+	return svc.env.Propose(ctx, w, command)
 }
 
 // keyvalHistoryWrites returns the writes that add c to the keyval history and delete the entries beyond its limits.

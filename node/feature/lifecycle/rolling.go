@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -19,7 +18,7 @@ const rpcProcessStatus = "process"
 // forwardedUpgrade is an UpgradeRequest with its entry in the audit log, which the target node completes.
 type forwardedUpgrade struct {
 	UpgradeRequest
-	Audit *auditedUpgrade `json:"audit,omitempty"` // nil from an older version
+	Audit auditedUpgrade `json:"audit"`
 }
 
 // auditedUpgrade holds the fields of an admin.Action that differ between upgrades.
@@ -35,7 +34,8 @@ type auditedUpgrade struct {
 
 type processResponse struct {
 	ProcessStatus
-	Audits bool `json:"audits,omitempty"` // the node records the outcome of the upgrade; older versions do not
+	// COMPAT(0.3.0): Unless this is set, it does not leave the outcome of an upgrade in the audit log to this node.
+	Audits bool `json:"audits,omitempty"`
 }
 
 func (svc *Service) describeNodeUpgrade(a *admin.Action, p admin.Params, body UpgradeRequest) {
@@ -49,7 +49,7 @@ func (svc *Service) describeNodeUpgrade(a *admin.Action, p admin.Params, body Up
 func (svc *Service) handleNodeUpgrade(r *admin.Request, body UpgradeRequest) (ProcessStatus, error) {
 	body.Actor = r.Actor
 	a := r.AnnounceAction()
-	audit := &auditedUpgrade{
+	audit := auditedUpgrade{
 		Person:    a.Caller.Name,
 		Role:      a.Caller.Role,
 		Source:    a.Caller.Source,
@@ -59,16 +59,13 @@ func (svc *Service) handleNodeUpgrade(r *admin.Request, body UpgradeRequest) (Pr
 		Node:      svc.env.SelfName(),
 	}
 	response, err := svc.nodeProcess(r.Context(), r.Params["node"], &forwardedUpgrade{UpgradeRequest: body, Audit: audit})
-	r.OutcomePending = response.Audits
-	if err == nil && !response.Audits {
-		r.Details = "started; the node's version does not report the outcome"
-	}
+	r.OutcomePending = true
 	return response.ProcessStatus, err
 }
 
 // action returns the upgrade of the named node for the audit log.
 func (u *forwardedUpgrade) action(node string) admin.Action {
-	audit := cmp.Or(u.Audit, &auditedUpgrade{Person: u.Actor, Source: admin.SourceSocket})
+	audit := u.Audit
 	return admin.Action{
 		Caller:    admin.Caller{Name: audit.Person, Role: audit.Role, Source: audit.Source},
 		Name:      UpgradeNodeEndpoint.Action,
@@ -126,7 +123,6 @@ func (svc *Service) nodeProcess(ctx context.Context, node string, upgrade *forwa
 	}
 	if member.Self {
 		status.ProcessStatus, err = svc.localProcessStatus(upgrade)
-		status.Audits = true
 		return status, err
 	}
 	body, err := jsonrename.Wire.Marshal(upgrade)

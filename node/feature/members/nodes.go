@@ -30,7 +30,7 @@ func WithoutReplaced(list []Member) []Member {
 // NodeInfo holds the details that only the node itself knows.
 type NodeInfo struct {
 	Version   string `json:"version"`
-	Build     string `json:"build,omitempty"` // the release tag or commit; empty from an older build
+	Build     string `json:"build,omitempty"` // the release tag or commit
 	Term      uint64 `json:"term"`
 	LastIndex uint64 `json:"last_index" wire:"index"`      // index of the last entry in the node's Raft log
 	Applied   uint64 `json:"applied_index" wire:"applied"` // Raft log index of the last change that the node has applied

@@ -297,7 +297,7 @@ func TestNumberOfSecretsIsLimited(t *testing.T) {
 
 func TestClientCannotSupplySecrets(t *testing.T) {
 	var req ApplyRequest
-	if err := admin.DecodeJSON([]byte(`{"Secrets":{"key":"forged"}}`), nil, &req); err == nil {
+	if err := admin.DecodeJSON([]byte(`{"Secrets":{"key":"forged"}}`), &req); err == nil {
 		t.Errorf("decoded %+v", req)
 	}
 	if text, _ := json.Marshal(bundle.Bundle{Secrets: map[string]string{"key": "marker"}}); strings.Contains(string(text), "marker") {

@@ -29,7 +29,6 @@ type clusterAPI interface {
 // syncerAPI is the part of statesync.Syncer that the feature uses.
 type syncerAPI interface {
 	DNSProblems() []string
-	NodesWithoutServiceAsWritten(context.Context) []string
 	HasCurrentAnswers(key config.UpstreamKey) bool
 	UnreachableUpstreams() map[config.UpstreamKey]string
 	DisregardedUpstreams() map[config.UpstreamKey]string

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
@@ -19,12 +18,6 @@ import (
 func (svc *Service) AddServer(ctx context.Context, w admin.WriteOptions, name string, s AddServerRequest) (admin.Result, error) {
 	if err := permitAddress(w.Role, &s.Server); err != nil {
 		return admin.Result{}, err
-	}
-	if s.Service != nil && *s.Service == config.ServiceAsWritten {
-		if older := svc.syncer.NodesWithoutServiceAsWritten(ctx); len(older) > 0 {
-			return admin.Result{}, admin.Errorf(admin.NodeVersionsTooOld,
-				`the weir version on %s does not support "service=."; upgrade all nodes`, strings.Join(older, ", "))
-		}
 	}
 	var id state.ServerID
 	result, err := svc.editUpstream(ctx, w, name, func(e *upstreamEditor) (state.Change, error) {

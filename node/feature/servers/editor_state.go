@@ -45,7 +45,7 @@ func (e *upstreamEditor) setAdminStateOfAddress(peers []*upstream.Peer, kind sta
 		change.State = state.AdminStateNone // storing "up" for the address would override a later "down" of its server line
 	}
 	if change.State == state.AdminStateNone || !slices.ContainsFunc(peers, func(p *upstream.Peer) bool { return p.AdminStateKey != p.ID }) {
-		return &change // use SetAdminState where it suffices: older weir versions lack SetAddressAdminState
+		return &change // use the command of the lowest level that suffices
 	}
 	return &state.SetAddressAdminState{SetAdminState: change, Address: p.AddrText}
 }

@@ -126,24 +126,6 @@ func (svc *Service) Problems() []admin.Problem {
 	return slices.Concat(list, addressNotices, svc.stickyMissProblems(), svc.unreturnedSessionProblems())
 }
 
-// ProblemsOf derives the problems from the documents of a node that is too old to report them itself.
-func ProblemsOf(upstreams []Upstream, dnsProblems []string) []admin.Problem {
-	var list []upstreamHealth
-	for _, u := range upstreams {
-		h := upstreamHealth{name: u.Name}
-		for _, s := range u.Servers {
-			h.peerCount += len(s.Peers)
-			if len(s.Peers) == 0 {
-				h.unresolvedNames = append(h.unresolvedNames, s.Server)
-			}
-			unavailable := slices.DeleteFunc(slices.Clone(s.Peers), func(p Peer) bool { return p.State == "up" })
-			h.unavailablePeers = append(h.unavailablePeers, unavailable...)
-		}
-		list = append(list, h)
-	}
-	return findProblems(list, dnsProblems)
-}
-
 // FailingServer returns the address of the server that p reports as failing, or "" if p is not about one failing server.
 func FailingServer(p *admin.Problem) string {
 	if address, found := strings.CutPrefix(p.ID, KindServerFailing+"/"+p.Object+"/"); found {
@@ -159,10 +141,10 @@ type upstreamHealth struct {
 	peerCount                int
 	unavailablePeers         []Peer
 	unresolvedNames          []string
-	unresolvedLines          []upstream.Server // nil for a node of an older version
-	retryBudgetExhaustedText string            // description of the retry counts if the retry budget is exhausted, or ""
-	emptyDiscoveryServices   map[string]bool   // the unresolvedNames that are Consul or Kubernetes services
-	hasEnoughHealthy         bool              // expect_healthy makes the unhealthy peers no problem
+	unresolvedLines          []upstream.Server
+	retryBudgetExhaustedText string          // description of the retry counts if the retry budget is exhausted, or ""
+	emptyDiscoveryServices   map[string]bool // the unresolvedNames that are Consul or Kubernetes services
+	hasEnoughHealthy         bool            // expect_healthy makes the unhealthy peers no problem
 }
 
 // upstreamHealth returns the state of the upstreams that may have a problem.

@@ -64,3 +64,11 @@ app: discovery lookup of web (discovery=consul) fails on lb1: check Consul or Ku
 		t.Error(text)
 	}
 }
+
+func TestDNSFailureIsProblem(t *testing.T) {
+	t.Parallel()
+	const text = "app: DNS lookup of app.example fails on lb1: 2: Server failure"
+	if got := describeProblems(findProblems(nil, []string{text})); got != "warning "+text {
+		t.Errorf("got %q", got)
+	}
+}

@@ -57,7 +57,8 @@ func New(env *admin.Env) *Service {
 	svc.store = env.Cluster.Store()
 	svc.listedQuery = admin.NewQuery(env, "listed-addresses", svc.localListed)
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)
-	svc.countersQuery = admin.NewPathQuery(env, "servers", svc.localServerCounters)
+	svc.countersQuery = admin.NewQuery(env, "server-counters", svc.localServerCounters)
+	svc.countersQuery.AddPath(env, "servers")
 	svc.usageQuery = admin.NewQuery(env, "usage", svc.localUsage)
 	svc.usageQuery.Timeout = usageTimeout
 	svc.OldProcessUses = func() (map[config.UpstreamKey]idle.Uses, idle.Status) {

@@ -49,22 +49,6 @@ func (svc *Service) Counts() (c Counts) {
 	return c
 }
 
-// CountsOf derives the counts from the documents of a node that is too old to report them itself.
-func CountsOf(upstreams []Upstream) Counts {
-	c := Counts{Total: len(upstreams)}
-	for _, u := range upstreams {
-		for _, s := range u.Servers {
-			for _, p := range s.Peers {
-				c.Servers++
-				if p.State == upstream.StateUp.String() {
-					c.ServersUp++
-				}
-			}
-		}
-	}
-	return c
-}
-
 func (svc *Service) describeUpstreams(list []lb.UpstreamStatus) []Upstream {
 	s := svc.cluster.State()
 	out := []Upstream{}

@@ -194,7 +194,7 @@ func (svc *Service) startSessionQueryLocked() {
 	})
 }
 
-// addOtherNodes records the nodes' sessions. One that reports none, because it runs an older version, may be getting the cookies.
+// addOtherNodes records the nodes' sessions. One that reports none, because its configuration differs, may be getting the cookies.
 func (s *watchedSessions) addOtherNodes(others []nodeUsage) {
 	s.unreturnedElsewhere = 0
 	for _, node := range others {

@@ -18,13 +18,13 @@ import (
 )
 
 // untilGoneMarker begins the reason of a drain that ends when its address leaves discovery (docs/internals/formats.md). As part of the
-// reason, it passes unchanged through older nodes, backups, an undo and a roll.
+// reason, it passes unchanged through backups, an undo and a roll.
 const untilGoneMarker = "until gone from discovery"
 
 // How long an address must be absent before a node ends its drain.
 const (
 	leaderGoneDelay = 2 * time.Second
-	// The others act only if the leader does not, for example because it runs an older version. Each waits up to twice this long.
+	// The others act only if the leader does not. Each waits up to twice this long.
 	followerGoneDelay = 5 * time.Second
 	// stillListedRetryDelay follows the finding that another node lists the address.
 	stillListedRetryDelay = 30 * time.Second

@@ -29,7 +29,7 @@ type nodeUsage struct {
 	StickyMisses map[config.UpstreamKey]map[string]uint64 `json:"sticky_misses,omitempty"` // by upstream and cause
 	Rolls        map[string]time.Duration                 `json:"rolls,omitempty"`         // by ID, the time since each roll of the upstream last asked
 
-	Sessions map[config.UpstreamKey]nodeSessions `json:"sessions,omitempty"` // of all sticky upstreams; older versions omit it
+	Sessions map[config.UpstreamKey]nodeSessions `json:"sessions,omitempty"` // of all sticky upstreams
 }
 
 type nodeUpstreamUsage struct {

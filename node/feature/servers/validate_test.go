@@ -16,7 +16,7 @@ func FuzzAddServerRequest(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var s AddServerRequest
-		if admin.DecodeJSON(body, nil, &s) != nil || s.Validate() != nil {
+		if admin.DecodeJSON(body, &s) != nil || s.Validate() != nil {
 			return
 		}
 		words := s.Args()

@@ -116,7 +116,7 @@ func (svc *Service) unconfirmedNodes(ctx context.Context, revision uint64) (list
 	})
 	for i, response := range responses {
 		switch {
-		case response.Value, admin.CodeOf(response.Err) == admin.NodeVersionsTooOld: // an older version accepts no tokens
+		case response.Value:
 		case !nodes[i].Alive:
 			list = append(list, admin.MissingNode{Node: nodes[i].DisplayName(), Reason: "is unreachable"})
 		default:

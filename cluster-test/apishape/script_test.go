@@ -1,4 +1,4 @@
-package apiv1
+package apishape
 
 import (
 	"fmt"
@@ -20,8 +20,8 @@ import (
 //
 //	socket METHOD PATH [HEADER:VALUE]... [BODY]   a request to the current node's control socket; @FILE reads the body
 //	http METHOD PATH [HEADER:VALUE]... [BODY]     a request to its HTTP port
-//	weir ARGUMENT...                              a command with --json
-//	text ARGUMENT...                              a command without --json; only the exit code is compared
+//	weir ARGUMENT...                              a command with -o json
+//	text ARGUMENT...                              a command without -o json; only the exit code is compared
 //	event NAME TEXT                               the next event of the stream that has this name and contains TEXT
 //	brief STEP                                    the first line of the step's output: the status or the exit code
 //	STEP &                                        runs concurrently with the adjacent steps that end in "&"
@@ -126,7 +126,7 @@ func (e *environment) runSteps(steps []*step) {
 	if steps[0].concurrent() {
 		var wg sync.WaitGroup
 		for _, s := range steps {
-			wg.Go(func() { s.got = e.normalize(e.call(e.words(strings.TrimSuffix(s.command, " &")))) })
+			wg.Go(func() { s.got = e.normalize(e.call(e.words(strings.TrimSuffix(s.command, " &"))), s.want) })
 		}
 		wg.Wait()
 		return
@@ -139,7 +139,7 @@ func (e *environment) runSteps(steps []*step) {
 	// Nodes learn of changes with a delay, so a read is repeated until it matches. So is a write that was not applied.
 	matched := e.poll(func() bool {
 		e.last = e.call(words)
-		s.got = e.normalize(e.last)
+		s.got = e.normalize(e.last, s.want)
 		switch {
 		case s.got == s.want:
 			return true
@@ -157,7 +157,7 @@ func (e *environment) runSteps(steps []*step) {
 
 var (
 	tooEarly   = regexp.MustCompile(`no such event|connection refused`)
-	notApplied = regexp.MustCompile(`"code": ?"(NoQuorum|Contended|NotReady)"`)
+	notApplied = regexp.MustCompile(`"code": ?"(NoQuorum|TooManyConflicts|NotReady)"`)
 	repeatable = regexp.MustCompile(`^(GET|HEAD|status|top|requests|list|get|history|show|diff|members|token|event|.*transfer)$`)
 )
 
@@ -213,7 +213,7 @@ func (e *environment) control(words []string) bool {
 		e.stop(args[0], words[0] == "kill")
 	case "lead":
 		e.leader = e.node
-		e.await(`"part":"leader"`, "socket", "GET", "/v1/status")
+		e.await(`"role":"leader"`, "socket", "GET", "/v2/status")
 	case "subscribe":
 		e.subscribe(args[0])
 	case "await":
@@ -265,7 +265,7 @@ func (e *environment) call(words []string) output {
 	case "http":
 		return e.request(e.client, "http://"+e.httpAddr(), args)
 	case "weir":
-		return e.command(append(slices.Clone(args), "--json"))
+		return e.command(append(slices.Clone(args), "-o", "json"))
 	case "text":
 		out := e.command(args)
 		if out.status == "exit 0" {

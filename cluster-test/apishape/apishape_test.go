@@ -1,9 +1,9 @@
-// Package apiv1 pins version 1 of the admin interfaces: the control socket's /v1/, the HTTP API's /api/weir/1, and the
-// output of commands with --json. These are released, so a difference from the scripts in testdata is a bug in weir.
+// Package apishape pins the admin interfaces of the last release: the control socket, /api/weir/2, and the output of commands with
+// -o json. A JSON object may gain members; any other difference from the scripts in testdata is a bug in weir.
 //
-// The tests run the weir binary and import none of its packages. To record a new step, add it to a script and run the
-// slow tests with -update, with WEIR_BINARY naming a build of the last release. script_test.go describes the steps.
-package apiv1
+// The tests run the weir binary and import none of its packages. To record a step, add it to a script or delete its output, and run
+// the slow tests with -update, with WEIR_BINARY naming a build of the last release. script_test.go describes the steps.
+package apishape
 
 import (
 	"os"

@@ -1,4 +1,4 @@
-package apiv1
+package apishape
 
 import (
 	"bufio"
@@ -29,7 +29,7 @@ func (o output) String() string {
 }
 
 var (
-	recordedHeader = regexp.MustCompile(`^(Etag|Allow|Retry-After|Content-Type|Cache-Control|Location|X-Request-Id|(X-)?Weir-.*)$`)
+	recordedHeader = regexp.MustCompile(`^(Etag|Allow|Retry-After|Content-Type|Cache-Control|Location|Idempotency-Key|(X-)?Weir-.*)$`)
 	headerArgument = regexp.MustCompile(`^([A-Z][\w-]+):(.*)`)
 )
 
@@ -179,7 +179,7 @@ func (e *environment) subscribe(path string) {
 	e.t.Cleanup(func() { resp.Body.Close() })
 	e.events = &eventLog{}
 	go e.events.read(resp.Body)
-	e.await("data: ", "event", "figures", "")
+	e.await("data: ", "event", "stats", "")
 }
 
 func (e *environment) nextEvent(name, text string) output {

@@ -1,4 +1,4 @@
-package apiv1
+package apishape
 
 import (
 	"encoding/json"
@@ -10,8 +10,8 @@ import (
 )
 
 // normalize returns an output as the scripts hold it. Object keys are sorted. What varies between runs is replaced, and
-// keeps its JSON type: text by a word in angle brackets, and a number by -1.
-func (e *environment) normalize(o output) string {
+// keeps its JSON type: text by a word in angle brackets, and a number by -1. Members that the recorded output lacks are dropped.
+func (e *environment) normalize(o output, recorded string) string {
 	if o.brief {
 		return o.status + "\n"
 	}
@@ -20,26 +20,56 @@ func (e *environment) normalize(o output) string {
 		lines = append(lines, strings.TrimSpace(e.normalizeText(header)))
 	}
 	stdout, stderr, hasStderr := strings.Cut(o.body, stderrMark)
-	lines = append(lines, e.normalizeBody(stdout)...)
+	recordedStdout, recordedStderr, _ := strings.Cut(recorded, stderrMark)
+	lines = append(lines, e.normalizeBody(stdout, recordedStdout)...)
 	if hasStderr {
 		lines = append(lines, strings.TrimSpace(stderrMark))
-		lines = append(lines, e.normalizeBody(stderr)...)
+		lines = append(lines, e.normalizeBody(stderr, recordedStderr)...)
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
 
-func (e *environment) normalizeBody(body string) (lines []string) {
+func (e *environment) normalizeBody(body, recorded string) (lines []string) {
 	if json.Valid([]byte(body)) {
 		var value any
 		decoder := json.NewDecoder(strings.NewReader(body))
 		decoder.UseNumber()
 		_ = decoder.Decode(&value) // it is valid
-		return []string{format(e.normalizeValue("", value), "", 0)}
+		value = e.normalizeValue("", value)
+		dropAddedMembers(value, recordedValue(recorded))
+		return []string{format(value, "", 0)}
 	}
 	for line := range strings.Lines(body) {
 		lines = append(lines, strings.TrimSpace("| "+e.normalizeText(line)))
 	}
 	return lines
+}
+
+var jsonBody = regexp.MustCompile(`(?ms)^[{[].*`)
+
+// recordedValue returns the JSON value in a recorded output, or nil.
+func recordedValue(recorded string) (value any) {
+	_ = json.Unmarshal([]byte(jsonBody.FindString(recorded)), &value) // it may have none
+	return value
+}
+
+// dropAddedMembers deletes the members of the objects in value that the corresponding objects in recorded lack.
+func dropAddedMembers(value, recorded any) {
+	switch v := value.(type) {
+	case map[string]any:
+		known, isObject := recorded.(map[string]any)
+		for key, member := range v {
+			if _, isKnown := known[key]; isObject && !isKnown {
+				delete(v, key)
+			}
+			dropAddedMembers(member, known[key])
+		}
+	case []any:
+		known, _ := recorded.([]any)
+		for i := range min(len(v), len(known)) {
+			dropAddedMembers(v[i], known[i])
+		}
+	}
 }
 
 type replacement struct {
@@ -65,12 +95,9 @@ var textReplacements = []replacement{
 	replace(`\b[0-9a-f]{16}\b`, "<hex16>"),
 	replace(`127\.0\.0\.1:\d{5}\b`, "127.0.0.1:<port>"),
 	replace(`^(X-Weir-.*Index|id): \d+$`, "$1: <number>"),
-	replace(`( block): ports 80 443 1024-65535 81;`, "$1"), // the scripts lack this example in the hint
-	replace(`(version|earlier one); needs write=on`, "$1; needs the role admin"),
 	replace(`^Etag: "[^"]*\d[^"]*"$`, `Etag: "<tag>"`),
 	replace(`\b(change|index|pid|process) \d+`, "$1 <number>"),
-	replace(`(this weir serves /v1/).*`, "$1"),       // later versions may follow
-	replace(`(must start with "weir1-")[^;]*`, "$1"), // likewise
+	replace(`(unsupported control protocol version in "[^"]*").*`, "$1"), // the versions may change
 }
 
 func (e *environment) normalizeText(text string) string {
@@ -92,32 +119,41 @@ func pathPattern(patterns string) *regexp.Regexp {
 
 var (
 	// varyingNumbers may have any value.
-	varyingNumbers = pathPattern(`(uptime|p\d\d|sum|response|connect|header|duration)_ms ms \w*per_second seconds probes points applied
-		checks\.(fails|here)
-		traffic\.\w+ connections(\.\w+)? gossip\.\w+ sessions\.(sent|waiting|lost|asked) \w*_in_work idle_connections`)
+	varyingNumbers = pathPattern(`(uptime|p\d\d|sum|response|connect|header|duration)_ms \w*per_second seconds probes points applied_index
+		health_checks\.(fails|probed_here)
+		traffic\.\w+ connections(\.\w+)? gossip\.\w+ sticky_sessions\.(updates_\w+|lookups) in_flight idle_connections`)
 	// varyingPositives are either always 0 or never.
-	varyingPositives = pathPattern(`index modified undoes term pid id parent bytes [Ss]ent [Rr]eceived used boot
-		SumMicros checks failed_checks`)
+	varyingPositives = pathPattern(`(last_)?index modified undoes term pid (plus_)?id plus_parent bytes sent received used boot
+		sum_us checks failed_checks`)
 	// varyingStrings are either always empty or never.
-	varyingStrings = pathPattern(`(weir_)?version Histogram token hash configuration digest events\.id`)
+	varyingStrings = pathPattern(`(weir_)?version build histogram token (config_)?hash digest etag events\.id`)
 	// varyingSeries are arrays of measurements.
-	varyingSeries = pathPattern(`[Bb]uckets series\.(requests|errors|responses_4xx|failed_attempts|received|sent|p\d\d_ms)`)
-	// varyingMembers are present in some runs only. The recorded commit reports no gaps.
-	varyingMembers = pathPattern(`gossip\.early gaps`)
+	varyingSeries = pathPattern(`buckets series\.(requests|errors|responses_4xx|failed_attempts|received|sent|p\d\d_ms)`)
+	// varyingMembers are present in some runs only.
+	varyingMembers = pathPattern(`gossip\.key_pending gaps idle_ms waits wait_ms paths_by_latency (paths\w*|clients\w*|top)\.latency`)
+	// openAPIDetails are the parts of the OpenAPI document that may be reworded, or are arrays that may grow.
+	openAPIDetails = pathPattern(`paths\..*\.(parameters|summary|description|tags|headers|default) schemas\.\w+\.required`)
 	// unorderedArrays have no defined order.
 	unorderedArrays = pathPattern(`counters`)
-	userNames       = pathPattern(`actor who author`)
+	userNames       = pathPattern(`actor`)
 )
 
-// environmentalKinds are the kinds of problems that depend on the machine and its load.
-var environmentalKinds = []any{"packet_loss", "short_of_cpu", "clock_skew", "low_disk_space"}
+// environmentalKinds are the kinds of problems that depend on the machine and its load, or expire during a slow run.
+var environmentalKinds = []any{"packet_loss", "short_of_cpu", "clock_skew", "low_disk_space", "failed_attempts"}
+
+func isIgnoredMember(path string) bool {
+	if strings.HasPrefix(path, ".components.") || strings.HasPrefix(path, ".paths./") {
+		return openAPIDetails.MatchString(path)
+	}
+	return varyingMembers.MatchString(path)
+}
 
 func (e *environment) normalizeValue(path string, value any) any {
 	switch v := value.(type) {
 	case map[string]any:
 		out := map[string]any{}
 		for key, member := range v {
-			if !varyingMembers.MatchString(path + "." + key) {
+			if !isIgnoredMember(path + "." + key) {
 				out[e.normalizeText(key)] = e.normalizeValue(path+"."+key, member)
 			}
 		}

@@ -1,4 +1,4 @@
-package apiv1
+package apishape
 
 import (
 	"bytes"
@@ -33,7 +33,7 @@ type environment struct {
 	bin       binaries
 	dir       string
 	subnet    string   // such as "127.5.6"
-	users     []string // the login user, and the user who runs the test, whom older versions record instead
+	users     []string // the login user, and the user who runs the test
 	variables map[string]string
 	client    *http.Client
 	timeout   time.Duration
@@ -170,7 +170,7 @@ func (e *environment) start(node string, files []string) {
 		p.Stop(syscall.SIGKILL, timeout)
 	})
 	check(e.t, p.AwaitReady(e.t.Context(), timeout, func() error {
-		if out := e.call([]string{"socket", "GET", "/v1/status"}); out.status != "200" {
+		if out := e.call([]string{"socket", "GET", "/v2/status"}); out.status != "200" {
 			return fmt.Errorf("status: %s", out)
 		}
 		return nil
@@ -204,8 +204,8 @@ func (e *environment) restoreLeader() {
 		return
 	}
 	client := e.socketClient(e.leader)
-	status := e.request(client, "http://weir", []string{"GET", "/v1/status"})
-	if strings.Contains(status.body, `"part":"follower"`) && strings.Contains(status.body, `"quorum":true`) {
-		e.request(client, "http://weir", []string{"POST", "/v1/cluster/transfer"})
+	status := e.request(client, "http://weir", []string{"GET", "/v2/status"})
+	if strings.Contains(status.body, `"role":"follower"`) && strings.Contains(status.body, `"quorum":true`) {
+		e.request(client, "http://weir", []string{"POST", "/v2/cluster/transfer"})
 	}
 }
