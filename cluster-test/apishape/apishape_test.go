@@ -1,5 +1,5 @@
 // Package apishape pins the admin interfaces of the last release: the control socket, /api/weir/2, and the output of commands with
-// -o json. A JSON object may gain members; any other difference from the scripts in testdata is a bug in weir.
+// -o json. A response may gain headers and JSON members; any other difference from the scripts in testdata is a bug in weir.
 //
 // The tests run the weir binary and import none of its packages. To record a step, add it to a script or delete its output, and run
 // the slow tests with -update, with WEIR_BINARY naming a build of the last release. script_test.go describes the steps.

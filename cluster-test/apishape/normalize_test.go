@@ -10,14 +10,17 @@ import (
 )
 
 // normalize returns an output as the scripts hold it. Object keys are sorted. What varies between runs is replaced, and
-// keeps its JSON type: text by a word in angle brackets, and a number by -1. Members that the recorded output lacks are dropped.
+// keeps its JSON type: text by a word in angle brackets, and a number by -1. It drops headers and members that recorded lacks.
 func (e *environment) normalize(o output, recorded string) string {
 	if o.brief {
 		return o.status + "\n"
 	}
 	lines := []string{o.status}
 	for _, header := range o.headers {
-		lines = append(lines, strings.TrimSpace(e.normalizeText(header)))
+		name, _, _ := strings.Cut(header, ":")
+		if recorded == "" || strings.Contains(recorded, "\n"+name+":") {
+			lines = append(lines, strings.TrimSpace(e.normalizeText(header)))
+		}
 	}
 	stdout, stderr, hasStderr := strings.Cut(o.body, stderrMark)
 	recordedStdout, recordedStderr, _ := strings.Cut(recorded, stderrMark)
@@ -198,7 +201,7 @@ func isSlowTrace(object map[string]any) bool {
 
 func (e *environment) normalizeString(path, text string) string {
 	switch {
-	case text == "" || path == ".info.version":
+	case text == "":
 	case varyingStrings.MatchString(path):
 		return "<" + path[strings.LastIndex(path, ".")+1:] + ">"
 	case userNames.MatchString(path):
