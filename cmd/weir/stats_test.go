@@ -119,7 +119,8 @@ func TestStatsEqualAccessLog(t *testing.T) {
 	for _, row := range monitor.NewRankings(node.Top, monitor.MaxTopListLen).ClientsByErrors {
 		clientErrors += row.Errors
 	}
-	out, err := exec.CommandContext(t.Context(), testbuild.Weir(t), "requests", "--failed", "-o", "json", "--limit", "1000", "-c", s.conf).Output()
+	args := []string{"requests", "--failed", "-o", "json", "--limit", "1000", "-c", s.conf}
+	out, err := exec.CommandContext(t.Context(), testbuild.Weir(t), args...).Output()
 	var r monitor.TraceList
 	if err != nil || json.Unmarshal(out, &r) != nil || strings.Contains(string(out), "secret") {
 		t.Fatalf("weir requests: %v: %s", err, out)

@@ -157,7 +157,8 @@ func TestRaftStoppedEverywhereIsCritical(t *testing.T) {
 		one := nodeHealthSnapshot{status: Status{Node: "lb1", RaftStopped: "disk full"}}
 		two := nodeHealthSnapshot{status: Status{Node: "lb2", RaftStopped: tt.second}}
 		reports := []healthReport{{Findings: one.evaluate()}, {Findings: two.evaluate()}}
-		coverage := admin.Coverage{Nodes: []string{"lb1", "lb2"}, Missing: []admin.MissingNode{{Node: "lb3", Reason: admin.ReasonUnreachable}}}
+		missing := []admin.MissingNode{{Node: "lb3", Reason: admin.ReasonUnreachable}}
+		coverage := admin.Coverage{Nodes: []string{"lb1", "lb2"}, Missing: missing}
 		escalateRaftStopped(reports)
 		if h := summarizeHealth(noon, "lb1", reports, coverage, nil); h.Severity != tt.want {
 			t.Errorf("%s: got %s, want %s", name, describeProblems(h.Problems), tt.want)

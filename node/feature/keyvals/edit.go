@@ -237,7 +237,8 @@ func (svc *Service) commitKeyvalChange(
 		result, err := svc.env.Propose(ctx, w, state.Command{Change: &history})
 		result.Note = "" // it is about the history entry, not the change
 		if err != nil {
-			result.Note = "the change cannot be undone, because it was not recorded in the history: recording keyval history requires a quorum"
+			result.Note = "the change cannot be undone, because it was not recorded in the history: " +
+				"recording keyval history requires a quorum"
 		}
 		return result, nil
 	}
