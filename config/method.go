@@ -47,7 +47,7 @@ type BalancingMethod struct {
 	Inflight   bool            // for LeastTime: include unfinished requests in the measurement
 
 	ScaleRing bool        // for Consistent: the weights are too large for a hash ring like nginx's
-	Mapping   HashMapping // for Consistent: the parameter by=, or "" for the default of the installation
+	Mapping   HashMapping // for Consistent: the parameter by=, or "", which maps like HashByName
 }
 
 // HashMapping says how "hash ... consistent" maps keys to the addresses of a host name.

@@ -68,6 +68,10 @@ type Options struct {
 	CanLead func(state.NodeID) bool
 	// IsWitness reports whether a node only votes. Such a node leads only until another can. It may be nil.
 	IsWitness func(state.NodeID) bool
+	// Version is the version of weir that this node states in its hellos.
+	Version string
+	// CheckJoiner returns why the cluster refuses a starting node, which has stated the given version, or nil. It may be nil.
+	CheckJoiner func(ctx context.Context, name, addr, version string) error
 	// SendRPC sends body to the HandleRPC method of the node at addr. If the request certainly was not and will not be
 	// handled, the error is a *NotDeliveredError.
 	SendRPC func(ctx context.Context, addr string, body []byte) ([]byte, error)

@@ -34,6 +34,7 @@ func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 		Name:    c.opts.Name,
 		Addr:    c.opts.Addr,
 		Cluster: c.opts.Cluster,
+		Version: c.opts.Version,
 		Expect:  c.opts.BootstrapExpect,
 		Boot:    c.opts.BootCount,
 		Run:     c.opts.RunID,
@@ -61,6 +62,18 @@ func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 			_, r := s.Apply(state.Command{Change: requester.Join}, s.Index()+1, s.LogTime())
 			h.Refusal = r.Reason
 		}
+	}
+	return h
+}
+
+// answerHello returns the response to a hello. requester may be nil.
+func (c *Consensus) answerHello(ctx context.Context, requester *helloMessage) *helloMessage {
+	h := c.localHello(requester)
+	if requester == nil || requester.Join == nil || c.opts.CheckJoiner == nil {
+		return h
+	}
+	if err := c.opts.CheckJoiner(ctx, requester.Name, requester.Addr, requester.Version); err != nil {
+		h.Refusal = err.Error()
 	}
 	return h
 }

@@ -88,6 +88,8 @@ type helloMessage struct {
 	// RecoveredBy is the node whose recovery began Epoch. Superseded is set while the sender serves the state of an earlier epoch.
 	RecoveredBy state.NodeID `json:"recovered_by,omitempty"`
 	Superseded  bool         `json:"superseded,omitempty"`
+
+	Version string `json:"version,omitempty"` // of weir
 }
 
 // decodeRequest parses a request from another node.

@@ -25,7 +25,7 @@ func (c *Consensus) HandleRPC(ctx context.Context, from state.NodeID, body []byt
 		c.noteCaller(m.Hello)
 		c.observeEpoch(m.Hello)
 		c.releaseReplacedName(ctx, from, m.Hello)
-		r.Hello = c.localHello(m.Hello)
+		r.Hello = c.answerHello(ctx, m.Hello)
 	case m.Kind == rpcBootstrapPromise:
 		err = c.handleBootstrapRequest(m)
 	default:

@@ -28,7 +28,7 @@
 //
 // internal/readiness decides whether the node takes traffic, and internal/reach finds out which upstreams it reaches.
 // internal/steering keeps connections alive while an address moves, through the kernel rules of internal/steerer.
-// internal/upgradeorigin finds the release that an installation was upgraded from, and keeps its behavior.
+// internal/migration adopts a data directory that a release before 0.3.0 has used.
 //
 // Only "weir ingress" has the feature ingresscontroller, which follows the objects of a Kubernetes cluster.
 //

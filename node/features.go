@@ -29,8 +29,8 @@ import (
 	"github.com/weir-lb/weir/node/feature/sharedload"
 	"github.com/weir-lb/weir/node/feature/tokens"
 	"github.com/weir-lb/weir/node/feature/tracing"
+	"github.com/weir-lb/weir/node/internal/migration"
 	"github.com/weir-lb/weir/node/internal/notify"
-	"github.com/weir-lb/weir/node/internal/upgradeorigin"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -118,7 +118,8 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		a.Servers,
 		&readinessFeature{syncer: n.syncer, nodeName: env.SelfName, gossipMeta: n.cluster.SelfGossipMeta, servers: a.Servers},
 		n.newPlainCookies(env),
-		upgradeorigin.New(env, n.clusterResources.Identity.LegacyBoot, n.oldProc.Version()),
+		migration.New(env, n.clusterResources.Identity.LegacyBoot),
+		&hashDefaultFeature{syncer: n.syncer},
 		a.Keyvals,
 		a.Certs,
 		a.ACME,

@@ -210,6 +210,7 @@ func (n *Node) startCluster() error {
 	log := n.logger.errorLogger()
 	n.syncer = plane.syncer
 	n.cluster = cluster.New(cluster.Options{
+		Version:                    n.opts.Version,
 		StartupResources:           n.clusterResources,
 		Observer:                   n.syncer,
 		Log:                        log,

@@ -60,7 +60,7 @@ func packageLayers() [][]string {
 		{"internal/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
 		{anyFeature},
-		{"node/internal/steering", "node/internal/upgradeorigin", "node/monitor", "node/preflight"},
+		{"node/internal/migration", "node/internal/steering", "node/monitor", "node/preflight"},
 		{"node/admin/compat", "node/configcheck", "node/internal/notify"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},

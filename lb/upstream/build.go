@@ -35,9 +35,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 		sharesLoad:   cfg.SharesLoad,
 		queueConfig:  cfg.Queue,
 		ejection:     cfg.Ejection,
-		method:       withPriorities(newMethod(&cfg.Method, cfg.defaultHashMapping, cfg.Rand), cfg.Method.Kind, cfg.Servers),
-
-		defaultHashMapping: cfg.defaultHashMapping,
+		method:       withPriorities(newMethod(&cfg.Method, cfg.Rand), cfg.Method.Kind, cfg.Servers),
 	}
 	cfg.Sticky.Backends = poolBackends{p}
 	p.sticky = sticky.NewPolicy(cfg.Sticky, cfg.Key)

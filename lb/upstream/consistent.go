@@ -1,7 +1,6 @@
 package upstream
 
 import (
-	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
@@ -16,9 +15,7 @@ import (
 // server remaps few keys.
 type consistentHash struct {
 	scaleRing bool // scale the weights down even if this upstream's are within config.MaxUnscaledRingWeight
-	mapping   config.HashMapping
-	// defaultMapping applies if mapping is "". Unlike that, it leaves the addresses of a name without "resolve" to round robin.
-	defaultMapping config.HashMapping
+	byAddress bool // see config.HashByAddress
 }
 
 // pointsPerWeight is the number of ring points per unit of server weight.
@@ -60,10 +57,9 @@ func (m consistentHash) prepare(g, before *peerGroup) {
 			known = ring
 		}
 	}
-	byName := cmp.Or(m.mapping, m.defaultMapping) == config.HashByName
-	r := newRing(g, byName)
-	if byName {
-		r.hashAddresses(g, m.mapping == config.HashByName)
+	r := newRing(g, m.byAddress)
+	if !m.byAddress {
+		r.hashAddresses(g)
 	}
 	r.limitPoints(m.scaleRing)
 	r.placePoints(known)
@@ -113,7 +109,7 @@ func (g *peerGroup) roundRobinAmong(members []int32, a *PickArgs, now int64) int
 }
 
 // newRing returns a consistent hash ring with the server names of g and no points yet.
-func newRing(g *peerGroup, byName bool) *hashRing {
+func newRing(g *peerGroup, byAddress bool) *hashRing {
 	r := &hashRing{}
 	peers := g.listedPeers()
 	index := make(map[string]uint32, len(peers))
@@ -121,7 +117,7 @@ func newRing(g *peerGroup, byName bool) *hashRing {
 	sizes := []int{}
 	for i := range peers {
 		server := peers[i].ServerName
-		if peers[i].hashesByAddress && !byName {
+		if byAddress && peers[i].hashesByAddress {
 			server = peers[i].AddrText
 		}
 		name, ok := index[server]

@@ -10,7 +10,7 @@ func (p *Pool) CloneForDryRun() *Pool {
 	next := *p
 	next.shared = &sharedPoolState{nextSlowStartStep: p.shared.nextSlowStartStep, peerChecker: p.shared.peerChecker}
 	p.shared.copyRollTo(next.shared)
-	next.method = newMethod(&p.methodConfig, p.defaultHashMapping, rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	next.method = newMethod(&p.methodConfig, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	next.method = withPriorities(next.method, p.methodConfig.Kind, p.serverLines)
 	next.primary = p.primary.deepCopy(next.shared)
 	if p.backup != nil {

@@ -1,8 +1,6 @@
 package upstream
 
 import (
-	"cmp"
-	"errors"
 	"hash/crc32"
 	"slices"
 
@@ -12,13 +10,11 @@ import (
 // With config.HashByName, the ring selects a server name, and rendezvous hashing one of its addresses. An address that comes, goes or
 // fails thus moves only its own keys. All nodes must compute the same scores, so they must never change.
 
-// hashAddresses fills r.addrHashes for the names with several addresses. Those without "resolve" count only with includesStatic.
-func (r *hashRing) hashAddresses(g *peerGroup, includesStatic bool) {
+// hashAddresses fills r.addrHashes for the names with several addresses.
+func (r *hashRing) hashAddresses(g *peerGroup) {
 	r.addrHashes = make([][]uint64, len(r.serverNames))
-	isResolved := func(i int32) bool { return g.peers[i].hashesByAddress }
 	for name, members := range r.peerIndexesByServer {
-		takesTurns := !includesStatic && !slices.ContainsFunc(members, isResolved)
-		if len(members) == 1 || takesTurns {
+		if len(members) == 1 {
 			continue
 		}
 		for _, i := range members {
@@ -55,49 +51,18 @@ func splitMix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// SetDefaultHashMapping sets the mapping of every consistent hash that names none. "" stands for config.HashByAddress.
-func (t *Table) SetDefaultHashMapping(mapping config.HashMapping) (err error) {
-	t.writeMu.Lock()
-	defer t.writeMu.Unlock()
-	if mapping == t.defaultHashMapping {
-		return nil
+// DependsOnDefaultHashMapping reports whether the upstream has a consistent hash without by=, whose keys by=address would move. A host
+// name counts even before it is resolved, and an SRV record only if its target has several addresses.
+//
+// COMPAT(0.3.0): by=address is the default of that release.
+func (u *Upstream) DependsOnDefaultHashMapping() bool {
+	p := u.Pool()
+	if !p.methodConfig.Consistent || p.methodConfig.Mapping != "" || len(p.Peers()) == 1 {
+		return false
 	}
-	t.defaultHashMapping = mapping
-	for _, u := range t.activeUpstreams() {
-		err = errors.Join(err, u.setDefaultHashMapping(mapping))
-	}
-	return err
-}
-
-func (t *Table) activeUpstreams() map[config.UpstreamKey]*Upstream {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.upstreams
-}
-
-func (u *Upstream) setDefaultHashMapping(mapping config.HashMapping) error {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.inputs.defaultHashMapping = mapping
-	if !u.inputs.cfg.Method.Consistent {
-		return nil
-	}
-	next, err := u.inputs.buildPool(u.Pool())
-	if err == nil {
-		u.swapPool(next)
-	}
-	return err
-}
-
-// UsersOfDefaultHashMapping returns, sorted, the upstreams whose keys would move with another default mapping.
-func (t *Table) UsersOfDefaultHashMapping() (keys []config.UpstreamKey) {
-	for key, u := range t.activeUpstreams() {
-		if m := &u.Pool().methodConfig; m.Consistent && m.Mapping == "" && slices.ContainsFunc(u.DNSQueries(), isHostNameQuery) {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys
+	isAddressQuery := func(q config.Question) bool { return isHostNameQuery(q) && q.Service == "" }
+	hasSeveralAddresses := func(s Server) bool { return s.needsDNS() && len(s.Addrs) > 1 }
+	return slices.ContainsFunc(u.DNSQueries(), isAddressQuery) || slices.ContainsFunc(p.serverLines, hasSeveralAddresses)
 }
 
 // isHostNameQuery reports whether q yields servers that are not named after their addresses.
@@ -110,7 +75,7 @@ func (p *Pool) describeHashMapping() string {
 	case p.methodConfig.Mapping != "":
 		return " by=" + string(p.methodConfig.Mapping)
 	case p.methodConfig.Consistent && slices.ContainsFunc(p.serverLines, isResolvedName):
-		return " by=" + string(cmp.Or(p.defaultHashMapping, config.HashByAddress)) + " (default)"
+		return " by=name (default)"
 	}
 	return ""
 }

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -12,12 +13,12 @@ func consistentBy(mapping config.HashMapping) Config {
 	return Config{Method: config.BalancingMethod{Kind: config.Hash, Consistent: true, Mapping: mapping}}
 }
 
-// With by=name, an address that is replaced, added or removed moves no key between the addresses that stay, or to another name.
-func TestHashByNameMovesOnlyKeysOfChangedAddress(t *testing.T) {
+// By default, an address that is replaced, added or removed moves no key between the addresses that stay, or to another name.
+func TestConsistentHashMovesOnlyKeysOfChangedAddress(t *testing.T) {
 	t.Parallel()
 	assign := func(addrs string) []string {
 		lines := []string{"a.test resolve => 10.0.0.1", "b.test resolve => 10.0.0.2 10.0.0.3", "c.test resolve => " + addrs}
-		return hashAssignments(t, commitAnswers(t, &Table{}, consistentBy(config.HashByName), lines...).Pool())
+		return hashAssignments(t, commitAnswers(t, &Table{}, consistentBy(""), lines...).Pool())
 	}
 	before := assign("10.0.1.1 10.0.1.2")
 	for _, addrs := range []string{"10.0.1.9", "10.0.1.1", "10.0.1.2 10.0.1.1", "10.0.1.1 10.0.1.2 10.0.1.3"} {
@@ -55,69 +56,55 @@ func TestHashByNameRetriesWithinNameFirst(t *testing.T) {
 	}
 }
 
-// The addresses of a name without "resolve" take turns in all releases, unless by=name is configured.
+// The addresses of a name without "resolve" take turns only with by=address.
 func TestHashOfStaticNameWithSeveralAddresses(t *testing.T) {
 	t.Parallel()
-	for mapping, wantStable := range map[config.HashMapping]bool{"": false, config.HashByAddress: false, config.HashByName: true} {
+	for mapping, wantStable := range map[config.HashMapping]bool{"": true, config.HashByAddress: false, config.HashByName: true} {
 		server := parseServerLine("10.0.0.1:80")
 		server.Addrs = append(server.Addrs, parseServerLine("10.0.0.2:80").Addrs...)
 		cfg := consistentBy(mapping)
 		cfg.Servers = []Server{server}
-		choices := pinnedChoices(t, commit(t, &Table{defaultHashMapping: config.HashByName}, cfg).Pool(), false)
+		choices := pinnedChoices(t, commit(t, &Table{}, cfg).Pool(), false)
 		if takesTurns := choices == strings.Repeat("01", 24); takesTurns == wantStable {
 			t.Errorf("by=%s: got %s", mapping, choices)
 		}
 	}
 }
 
-func TestDefaultHashMappingReachesActiveAndPreparedPools(t *testing.T) {
+func TestDescriptionNamesHashMapping(t *testing.T) {
 	t.Parallel()
-	var table Table
-	u := commitAnswers(t, &table, consistentBy(""), pinnedPools["names"]...)
-	byAddress := hashAssignments(t, u.Pool())
-	cfg := u.inputs.cfg
-	cfg.Queue.MaxLength = 1
-	prepared, err := table.Prepare(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	byName := hashAssignments(t, commitAnswers(t, &Table{}, consistentBy(config.HashByName), pinnedPools["names"]...).Pool())
-	for _, step := range []struct {
-		err         func() error
-		want        []string
-		description string
+	for _, c := range []struct {
+		mapping    config.HashMapping
+		pool, want string
 	}{
-		{func() error { return table.SetDefaultHashMapping(config.HashByName) }, byName, "hash consistent by=name (default)"},
-		{func() error { return table.Commit([]*PreparedChange{prepared}) }, byName, "hash consistent by=name (default)"},
-		{func() error { return table.SetDefaultHashMapping("") }, byAddress, "hash consistent by=address (default)"},
+		{"", "names", "hash consistent by=name (default)"},
+		{"", "consul", "hash consistent"},
+		{config.HashByAddress, "names", "hash consistent by=address"},
 	} {
-		if err := step.err(); err != nil {
-			t.Fatal(err)
-		}
-		if got := u.Pool().DescribeBalancing(); got != step.description || !slices.Equal(hashAssignments(t, u.Pool()), step.want) {
-			t.Errorf("the pool says %q, and does not map keys as %q", got, step.description)
+		if got := commitAnswers(t, &Table{}, consistentBy(c.mapping), pinnedPools[c.pool]...).Pool().DescribeBalancing(); got != c.want {
+			t.Errorf("by=%s with the pool %s: got %q, want %q", c.mapping, c.pool, got, c.want)
 		}
 	}
 }
 
-func TestUsersOfDefaultHashMapping(t *testing.T) {
+func TestDependsOnDefaultHashMappingIfKeysWouldMove(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		cfg  Config
-		pool string
-		want int
-	}{
-		{consistentBy(""), "names", 1},
-		{consistentBy(""), "srv", 1},
-		{consistentBy(""), "static", 0},
-		{consistentBy(""), "consul", 0},
-		{consistentBy(config.HashByAddress), "names", 0},
-		{Config{Method: everyMethod["hash"]}, "names", 0},
-	} {
-		var table Table
-		commitAnswers(t, &table, c.cfg, pinnedPools[c.pool]...)
-		if got := table.UsersOfDefaultHashMapping(); len(got) != c.want {
-			t.Errorf("%+v with the pool %s: got %q", c.cfg.Method, c.pool, got)
+	pools := maps.Clone(pinnedPools)
+	pools["one address"] = []string{"a.test resolve => 10.0.0.1"}
+	pools["one name"] = []string{"a.test resolve => 10.0.0.1 10.0.0.2"}
+	for name, lines := range pools {
+		byDefault := commitAnswers(t, &Table{}, consistentBy(""), lines...)
+		byAddress := commitAnswers(t, &Table{}, consistentBy(config.HashByAddress), lines...)
+		keysMove := !slices.Equal(hashAssignments(t, byDefault.Pool()), hashAssignments(t, byAddress.Pool()))
+		if got := byDefault.DependsOnDefaultHashMapping(); got != keysMove {
+			t.Errorf("the pool %s: got %t, want %t", name, got, keysMove)
 		}
+		plain := commitAnswers(t, &Table{}, Config{Method: everyMethod["hash"]}, lines...)
+		if byAddress.DependsOnDefaultHashMapping() || plain.DependsOnDefaultHashMapping() {
+			t.Errorf("the pool %s depends on a default that it does not use", name)
+		}
+	}
+	if !commitAnswers(t, &Table{}, consistentBy(""), "a.test resolve").DependsOnDefaultHashMapping() {
+		t.Error("a name that is not resolved yet does not count")
 	}
 }

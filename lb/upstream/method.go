@@ -17,7 +17,7 @@ type balancingMethod interface {
 }
 
 // newMethod returns the method for a directive; see config/method.go.
-func newMethod(m *config.BalancingMethod, defaultMapping config.HashMapping, src rand.Source) balancingMethod {
+func newMethod(m *config.BalancingMethod, src rand.Source) balancingMethod {
 	switch m.Kind {
 	case config.LeastConn:
 		return leastConn{}
@@ -25,7 +25,7 @@ func newMethod(m *config.BalancingMethod, defaultMapping config.HashMapping, src
 		return ipHash{}
 	case config.Hash:
 		if m.Consistent {
-			return consistentHash{scaleRing: m.ScaleRing, mapping: m.Mapping, defaultMapping: defaultMapping}
+			return consistentHash{scaleRing: m.ScaleRing, byAddress: m.Mapping == config.HashByAddress}
 		}
 		return keyHash{}
 	case config.Random:

@@ -44,8 +44,6 @@ type Config struct {
 	// Rand is the source for the random methods, or nil for a randomly seeded one. It is used under the upstream's
 	// lock.
 	Rand rand.Source
-
-	defaultHashMapping config.HashMapping // set by poolInputs.buildPool
 }
 
 // buildsSamePool reports whether c and o are known to describe the same pool. It is false with sticky sessions, whose
@@ -91,8 +89,6 @@ type Pool struct {
 	addedPeerRecords        []*peerRecord // records that the previous pool does not have
 	onlyAppendsPeers        bool          // this pool keeps all of the previous pool's peers unchanged and only adds new ones
 	hasDuplicateServerLines bool          // two server lines are identical
-
-	defaultHashMapping config.HashMapping
 }
 
 // sharedPoolState is the state common to all Pools of an upstream.

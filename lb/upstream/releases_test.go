@@ -95,10 +95,10 @@ func TestHashAndIPHashMatchAllReleases(t *testing.T) {
 	}
 }
 
-// 983fe817 uses the addresses of a name in turn, so only its names are pinned.
-func TestConsistentHashMatchesEachRelease(t *testing.T) {
+// With by=name, this pins the names; TestHashByNamePinsAddresses pins the addresses within them.
+func TestConsistentHashMatchesAllReleases(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ pool, namesOf983fe817, peersOf32f110e6 string }{
+	for _, c := range []struct{ pool, byName, byAddress string }{
 		{"static", "100222220100021010110220222021122211102022110220", "100222220100021010110220222021122211102022110220"},
 		{"weights", "100000210202001012110000022022100222000020122100", "100000210202001012110000022022100222000020122100"},
 		{"names", "212122120310032003011133011123121011111233121012", "300211130313021010203031031012101311300033310110"},
@@ -107,29 +107,16 @@ func TestConsistentHashMatchesEachRelease(t *testing.T) {
 		{"srv2", "202202220202022220002202002222222202222022022202", "100212120202021010112200021021102012120022120202"},
 		{"consul", "100111100212021010000001221012102212100021210112", "100111100212021010000001221012102212100021210112"},
 	} {
-		for _, mode := range []struct {
-			mapping, defaultMapping config.HashMapping
-			byName                  bool
-		}{
-			{},
-			{mapping: config.HashByAddress, defaultMapping: config.HashByName},
-			{mapping: config.HashByName, byName: true},
-			{defaultMapping: config.HashByName, byName: true},
-		} {
-			want := c.peersOf32f110e6
-			if mode.byName {
-				want = c.namesOf983fe817
-			}
-			table := &Table{defaultHashMapping: mode.defaultMapping}
-			p := commitAnswers(t, table, consistentBy(mode.mapping), pinnedPools[c.pool]...).Pool()
-			if got := pinnedChoices(t, p, mode.byName); got != want {
-				t.Errorf("the pool %s with %+v: got %s, want %s", c.pool, mode, got, want)
+		for mapping, want := range map[config.HashMapping]string{"": c.byName, config.HashByName: c.byName, config.HashByAddress: c.byAddress} {
+			p := commitAnswers(t, &Table{}, consistentBy(mapping), pinnedPools[c.pool]...).Pool()
+			if got := pinnedChoices(t, p, mapping != config.HashByAddress); got != want {
+				t.Errorf("the pool %s with by=%s: got %s, want %s", c.pool, mapping, got, want)
 			}
 		}
 	}
 }
 
-// The address within a name is pinned since 0.3.0. A server that drain_removed keeps changes nothing.
+// A server that drain_removed keeps changes nothing.
 func TestHashByNamePinsAddresses(t *testing.T) {
 	t.Parallel()
 	const want = "333034420331041004014442231044433241432333404141"

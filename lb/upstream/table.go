@@ -28,8 +28,7 @@ type Table struct {
 	formerIDs          formerIDs
 	onDiscoveryChange  atomic.Pointer[func(activity.DiscoveryChange)]
 
-	writeMu            sync.Mutex         // serializes changes to multiple upstreams
-	defaultHashMapping config.HashMapping // guarded by writeMu
+	writeMu sync.Mutex // serializes changes to multiple upstreams
 
 	mu        sync.Mutex // guards the fields below
 	upstreams map[config.UpstreamKey]*Upstream
@@ -152,7 +151,7 @@ func (t *Table) Commit(changes []*PreparedChange) error {
 	var errs error
 	remaining := make(map[config.UpstreamKey]*Upstream, len(changes))
 	for _, c := range changes {
-		errs = errors.Join(errs, c.apply(overlay, t.defaultHashMapping))
+		errs = errors.Join(errs, c.apply(overlay))
 		remaining[c.upstream.name] = c.upstream
 	}
 	t.mu.Lock()
@@ -170,17 +169,13 @@ func (t *Table) Commit(changes []*PreparedChange) error {
 	return errs
 }
 
-// apply activates the upstream's prepared pool. It rebuilds the pool first if the runtime edits, the DNS answers or the
-// default hash mapping have changed since Prepare.
-func (c *PreparedChange) apply(overlay Overlay, defaultHashMapping config.HashMapping) error {
+// apply activates the upstream's prepared pool. It rebuilds the pool first if the runtime edits or the DNS answers have
+// changed since Prepare.
+func (c *PreparedChange) apply(overlay Overlay) error {
 	r := c.upstream
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	isCurrent := r.inputsRevision == c.inputsRevision && overlay.Index == c.overlayIndex && len(c.dnsAnswers) == 0
-	r.inputs.defaultHashMapping = defaultHashMapping
-	if c.nextPool != nil && c.nextPool.methodConfig.Consistent && c.nextPool.defaultHashMapping != defaultHashMapping {
-		isCurrent = false
-	}
 	if isCurrent && c.nextPool == nil {
 		return nil
 	}

@@ -42,8 +42,6 @@ type poolInputs struct {
 
 	removedServers map[config.Question][]RemovedServer // see removed.go; the lists are immutable and not empty
 
-	defaultHashMapping config.HashMapping // see Table.SetDefaultHashMapping
-
 	cachedServerList *serverList // built from cfg and edits; nil if stale
 }
 
@@ -204,7 +202,6 @@ func (u *Upstream) applyAdminAndHealth() {
 func (s *poolInputs) buildPool(old *Pool) (*Pool, error) {
 	cfg := s.cfg
 	cfg.Servers = s.resolvedServers()
-	cfg.defaultHashMapping = s.defaultHashMapping
 	return newPool(cfg, old, s.peerState)
 }
 

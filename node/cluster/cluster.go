@@ -58,6 +58,7 @@ type Cluster struct {
 	vipHandover        vip.Handover                    // for the next vipAgent
 	vipFlapFile        *durable.File[vip.FlapHistory]  // nil without virtual IPs
 	connectionKeeper   vip.ConnectionKeeper            // may be nil
+	refusedNodes       sync.Map                        // the names of the nodes that checkJoinerVersion has logged
 	newCallers         memo.Value[int]
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
@@ -119,6 +120,7 @@ type Observer interface {
 
 // Options holds the dependencies of a Cluster.
 type Options struct {
+	Version                    string // of weir
 	StartupResources           *StartupResources
 	Observer                   Observer
 	Log                        *errorlog.Logger
@@ -419,6 +421,8 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.Locality = c.localityOf
 		options.CanLead = c.canLead
 		options.IsWitness = func(id state.NodeID) bool { return c.IsWitnessNode(string(id)) }
+		options.Version = c.Version()
+		options.CheckJoiner = c.checkJoinerVersion
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }
 	}

@@ -130,7 +130,7 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 	check(err)
 	prepared, err := f.Balancer.Prepare(cfg)
 	check(err)
-	o := cluster.Options{StartupResources: resources, Observer: f, Log: log}
+	o := cluster.Options{Version: "test", StartupResources: resources, Observer: f, Log: log}
 	for _, set := range options {
 		set(&o)
 	}

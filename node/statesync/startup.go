@@ -1,6 +1,7 @@
 package statesync
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -65,7 +66,8 @@ type startupSyncRequest struct {
 // starting node. It has no sticky cookie keys if the responder has not completed its own startup sync.
 type startupSyncResponse struct {
 	// ID is the responder's node ID.
-	ID string `json:"id,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Version string `json:"version,omitempty"` // of weir
 	// Later asks the calling node to retry, because the responder has not admitted it yet.
 	Later bool `json:"later,omitempty"`
 	// Leader reports that the responding node knows a leader.
@@ -102,39 +104,53 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 			f.startReplica(markDone)
 			return
 		}
-		for f.cluster.Context().Err() == nil {
-			summary, why := f.runSyncRound(syncTimeout)
-			if why == "" && f.cluster.AwaitsAdmission() {
-				why = f.awaitAdmission(markDone)
-				if why == "" {
-					continue // sync again: the other nodes send their sessions and keys only to a member
-				}
-			}
-			if why == "" {
-				missed := f.missedStartupSync(summary)
-				if missed {
-					f.warnNotSynced(summary)
-				}
-				f.awaitRaftCatchUp(summary, startupRaftCatchUpTimeout)
-				if f.SharedConfigWaiter != nil && f.SharedConfigWaiter.AwaitVersion(f.cluster.Context(), markDone) {
-					continue // the configuration changed: sync again to get the sticky sessions of its new zones
-				}
-				f.OpenClientPorts()
-				markDone()
-				f.cluster.Go("change history sync", f.cluster.SyncChangeHistory)
-				if missed {
-					f.retryStartupSync()
-				}
-				return
-			}
-			if f.cluster.SetRejectionReason(why) {
-				f.log.Logf(errorlog.Emerg, 0, "not accepting clients: %s", why)
-			}
-			markDone()
-			tick.Sleep(f.cluster.Context(), retryIntervalWhenRejected)
-		}
+		f.syncAndOpenPorts(markDone)
 	})
 	return done
+}
+
+// syncAndOpenPorts repeats the startup sync until this node may serve. It calls markDone when the ports are open, or must stay closed for now.
+func (f *Syncer) syncAndOpenPorts(markDone func()) {
+	for f.cluster.Context().Err() == nil {
+		summary, why := f.runSyncRound(syncTimeout)
+		why = cmp.Or(why, summary.reasonToLeaveClientsToOlderNodes())
+		if why == "" && f.cluster.AwaitsAdmission() {
+			why = f.awaitAdmission(markDone)
+			if why == "" {
+				continue // sync again: the other nodes send their sessions and keys only to a member
+			}
+		}
+		if why == "" {
+			f.awaitRaftCatchUp(summary, startupRaftCatchUpTimeout)
+			if f.SharedConfigWaiter != nil && f.SharedConfigWaiter.AwaitVersion(f.cluster.Context(), markDone) {
+				continue // the configuration changed: sync again to get the sticky sessions of its new zones
+			}
+			why = f.compareHashDefaults(summary.peers)
+		}
+		if why == "" {
+			f.finishStartupSync(summary, markDone)
+			return
+		}
+		if f.cluster.SetRejectionReason(why) {
+			f.log.Logf(errorlog.Emerg, 0, "not accepting clients: %s", why)
+		}
+		markDone()
+		tick.Sleep(f.cluster.Context(), retryIntervalWhenRejected)
+	}
+}
+
+// finishStartupSync opens the client ports, and then fetches what the last round has missed.
+func (f *Syncer) finishStartupSync(summary syncRoundSummary, markDone func()) {
+	missed := f.missedStartupSync(summary)
+	if missed {
+		f.warnNotSynced(summary)
+	}
+	f.OpenClientPorts()
+	markDone()
+	f.cluster.Go("change history sync", f.cluster.SyncChangeHistory)
+	if missed {
+		f.retryStartupSync()
+	}
 }
 
 // awaitAdmission waits until the cluster has admitted this node, and returns "" then, or why the cluster rejects it. It logs
@@ -163,17 +179,21 @@ func (f *Syncer) awaitAdmission(onDelay func()) (rejection string) {
 	return ""
 }
 
-// SyncBeforeTakeover runs the startup sync before this process takes over from an old one. It returns why the cluster
-// rejects this node, or "".
+// SyncBeforeTakeover runs the startup sync before this process takes over from an old one. It returns why this process must not take
+// over, or "".
 func (f *Syncer) SyncBeforeTakeover() (rejection string) {
 	if !f.isClustered() {
-		return ""
+		return f.compareHashDefaultOfOldProcess()
 	}
 	summary, rejection := f.runSyncRound(syncIdleTimeout) // a short timeout suffices, because the old process also hands over its sticky sessions
-	if rejection == "" {
-		f.awaitRaftCatchUp(summary, upgradeRaftCatchUpTimeout)
+	if rejection != "" {
+		return rejection
 	}
-	return rejection
+	f.awaitRaftCatchUp(summary, upgradeRaftCatchUpTimeout)
+	if tooOld := summary.tooOldPeers(); len(tooOld) > 0 {
+		return tooOldReason(tooOld[0])
+	}
+	return cmp.Or(f.compareHashDefaultOfOldProcess(), f.compareHashDefaults(summary.peers))
 }
 
 // awaitRaftCatchUp waits until this node has applied every change that the cluster has acknowledged, so that it routes no
@@ -313,7 +333,8 @@ func (f *Syncer) runSyncRound(limit time.Duration) (summary syncRoundSummary, re
 // nodeSyncResult is the result of a sync with one node. A nil err means a complete sync.
 type nodeSyncResult struct {
 	nodeAddr    string
-	leaderKnown bool // the node knows a leader
+	leaderKnown bool      // the node knows a leader
+	peer        *syncPeer // nil unless the node has responded
 	err         error
 }
 
@@ -325,11 +346,15 @@ type syncRoundSummary struct {
 	numSameClusterNodes  int    // responding nodes that belong to this cluster
 	numOtherClusterNodes int    // responding nodes that belong to another cluster
 	otherClusterErrText  string // error from a node of another cluster; with several, the same one is chosen each time
+	peers                []syncPeer
 }
 
 func (s *syncRoundSummary) add(r nodeSyncResult) {
 	err := r.err
 	s.leaderKnown = s.leaderKnown || r.leaderKnown
+	if r.peer != nil {
+		s.peers = append(s.peers, *r.peer)
+	}
 	s.anyNodeSynced = s.anyNodeSynced || err == nil
 	if err == nil || errors.Is(err, errNotSynced) {
 		s.numSameClusterNodes++
@@ -365,10 +390,7 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 			waiting = append(waiting, addr)
 			go func() {
 				r := nodeSyncResult{nodeAddr: addr}
-				r.err = f.cluster.Tasks().Run("startup sync", func() (err error) {
-					r.leaderKnown, err = f.requestSync(ctx, addr)
-					return err
-				})
+				r.err = f.cluster.Tasks().Run("startup sync", func() error { return f.requestSync(ctx, &r) })
 				select {
 				case results <- r:
 				case <-done:
@@ -429,24 +451,33 @@ func (f *Syncer) noNodeAliveAt(addrs []string) bool {
 // errNotSynced means that a cluster member had no state to send, or did not send it in time.
 var errNotSynced = errors.New("remote node sent no sessions or keys")
 
-// requestSync asks the node at addr for a full sync, retrying until that node is ready. It reports whether that node
-// knows a leader.
-func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err error) {
+// requestSync asks the node at r.nodeAddr for a full sync, retrying until that node is ready. It records in r what it learns of the node.
+func (f *Syncer) requestSync(ctx context.Context, r *nodeSyncResult) error {
+	addr := r.nodeAddr
 	meta := f.cluster.SelfGossipMeta()
 	body, err := json.Marshal(startupSyncRequest{meta.Boot, meta.Link})
 	if err != nil {
-		return false, err
+		return err
 	}
 	backoff := retry.Backoff{Min: syncRetryInterval, Max: maxSyncRetryInterval, Factor: 1.25}
 	for delay := backoff.Min; ; delay = backoff.Next(delay) {
 		text, err := f.cluster.Link().Call(ctx, addr, rpcStartupSync, body)
 		var resp startupSyncResponse
 		if authErr, ok := errors.AsType[*transport.ClusterMismatchError](err); ok {
-			return false, fmt.Errorf("the node at %s belongs to a different cluster: %w", addr, authErr)
+			return fmt.Errorf("the node at %s belongs to a different cluster: %w", addr, authErr)
 		}
 		if err == nil {
 			err = json.Unmarshal(text, &resp)
 		}
+		hasResponded := err == nil || transport.IsUnknownMethod(err)
+		if hasResponded && r.peer == nil {
+			isTooOld := f.cluster.IsTooOld(f.cluster.Context(), addr, resp.Version)
+			r.peer = &syncPeer{id: resp.ID, addr: addr, version: resp.Version, isTooOld: isTooOld}
+		}
+		if r.peer != nil && r.peer.isTooOld {
+			return errNotSynced
+		}
+		r.leaderKnown = resp.Leader
 		f.cluster.RecordRPCContact(resp.ID, addr)
 		if resp.Later {
 			f.noteSyncProgress()
@@ -458,16 +489,16 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 		case err != nil && !transport.IsDialError(err) && tick.Sleep(ctx, delay):
 			continue
 		case err != nil:
-			return false, err
+			return err
 		case resp.Later && tick.Sleep(ctx, delay):
 			continue
 		case resp.Later, resp.Index == 0:
-			return resp.Leader, errNotSynced
+			return errNotSynced
 		}
 		if !f.cluster.Raft().IsInOtherEpoch(state.NodeID(resp.ID)) {
 			f.applyNewerStickyKeys(&resp.stickyKeyResponse)
 		}
-		return resp.Leader, nil
+		return nil
 	}
 }
 
@@ -478,7 +509,7 @@ func (f *Syncer) handleStartupSync(ctx context.Context, from transport.RemoteNod
 		return nil, fmt.Errorf("decode startup sync request: %w", err)
 	}
 	f.cluster.RecordRPCContact(from.ID, q.Link)
-	resp := startupSyncResponse{ID: f.selfID, Leader: f.hasLeader()}
+	resp := startupSyncResponse{ID: f.selfID, Version: f.cluster.Version(), Leader: f.hasLeader()}
 	switch s := f.cluster.State(); {
 	case !f.clientPortsOpen.Load() || s.Cluster().ID == "" || f.cluster.Raft().RejectionError() != nil:
 		// This node has not completed its own startup sync, so it has nothing to send.

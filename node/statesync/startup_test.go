@@ -41,6 +41,8 @@ type fakeSyncNode struct {
 	link  *transport.Link
 	mu    sync.Mutex
 	conns []net.Conn
+
+	statesNoVersion bool
 }
 
 // startFakeSyncNode starts a fakeSyncNode with the given node number, which calls answer for each sync request.
@@ -55,6 +57,9 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 		a, err := answer(ctx, i)
 		if err != nil {
 			return nil, err
+		}
+		if !i.statesNoVersion {
+			a.Version = "test"
 		}
 		return json.Marshal(a)
 	}}
@@ -117,6 +122,21 @@ func TestStartupSyncRetriesBrokenConnection(t *testing.T) {
 		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
 		if !n.hasSession("a") {
 			t.Errorf("node accepts clients without the session after %d sync requests", requests.Load())
+		}
+	})
+}
+
+// COMPAT(0.3.0): it states no version either, but has cluster.RPCHashMapping.
+func TestNodeWithoutVersionAndHashMappingIsTooOld(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startFakeSyncNode(t, 2, func(_ context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
+			i.statesNoVersion = true
+			return startupSyncResponse{}, nil
+		})
+		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
+		if reason := n.syncer.PortsClosedReason(); !strings.Contains(reason, "2:7947 is older than weir 0.3.0") {
+			t.Errorf("the reason for closed ports is %q", reason)
 		}
 	})
 }

@@ -56,6 +56,9 @@ type Syncer struct {
 	LocalProvider     discovery.Provider
 	LocalProviderName string
 
+	// oldProcessHashesByAddress is set by LoadHashOrigin.
+	oldProcessHashesByAddress bool
+
 	resolver             *discovery.Resolver
 	log                  *errorlog.Logger
 	cluster              *cluster.Cluster
@@ -183,6 +186,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	c.HandleMembersOnly(rpcDirectiveHashes, f.handleDirectiveHashes)
 	c.HandleMembersOnly(RPCPing, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	c.Handle(rpcOCSPStaple, f.handleStaple)
+	c.Handle(cluster.RPCHashMapping, f.handleHashMapping)
 	c.Handle(rpcStartupSync, f.handleStartupSync)
 	c.Handle(rpcPushSessions, f.handlePushSessions)
 	f.Balancer.DelayListen()

@@ -67,8 +67,6 @@ func (s *Store) Export(st *state.State) (*Archive, error) {
 // Import is the plan to restore the documents of an archive. Their owners may adjust it. Existing documents that it lacks are
 // kept: deleting a certificate issued after the backup would break TLS for its site.
 type Import struct {
-	WeirVersion string // of the node that made the backup
-
 	store  *Store
 	base   *state.State // the state on which the plan is based
 	writes map[string]Write

@@ -3,26 +3,28 @@ package upgrade
 import (
 	"bytes"
 	"context"
-	"debug/buildinfo"
+	gobuildinfo "debug/buildinfo"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/privsep"
 )
 
-// CheckBinary verifies that path is a weir binary that supports upgrades. When weir runs as root, the file and its
+// CheckBinary verifies that path is a weir binary that can take over from this process. When weir runs as root, the file and its
 // parent directories must be writable by root only, since replacing the binary would grant root access. It returns the
 // path to execute, with symbolic links resolved, because links in /proc can change although root owns them.
 func CheckBinary(path string) (resolved string, err error) {
@@ -49,23 +51,31 @@ func checkResolvedBinary(path, resolved string) error {
 			return err
 		}
 	}
-	theirs, err := buildinfo.ReadFile(resolved)
+	theirs, err := gobuildinfo.ReadFile(resolved)
 	if err != nil {
 		return fmt.Errorf("%q is not a weir binary: %w", path, err)
 	}
 	if ours, known := debug.ReadBuildInfo(); known && theirs.Path != ours.Path {
 		return fmt.Errorf("%q is not a weir binary: it was built from %s", path, theirs.Path)
 	}
+	return checkBinaryVersion(path, resolved)
+}
+
+// binaryCheckTimeout bounds the time that a binary takes to print its version.
+const binaryCheckTimeout = 10 * time.Second
+
+func checkBinaryVersion(path, resolved string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), binaryCheckTimeout)
 	defer cancel()
-	if err := exec.CommandContext(ctx, resolved, "upgrade", "--help").Run(); err != nil {
-		return fmt.Errorf("%q is a version of weir that does not support zero-downtime upgrades (%w); stop weir and start that binary instead", path, err)
+	output, err := exec.CommandContext(ctx, resolved, "-v").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("cannot run %q: %w", path, err)
+	}
+	if _, version, _ := strings.Cut(string(output), "weir/"); buildinfo.IsTooOld(version) {
+		return buildinfo.TooOldError(strconv.Quote(path))
 	}
 	return nil
 }
-
-// binaryCheckTimeout bounds the check that a binary supports upgrades.
-const binaryCheckTimeout = 10 * time.Second
 
 // CommandFunc returns the command that runs a binary with this process's arguments, as the new process of an upgrade.
 type CommandFunc func(path string) (*exec.Cmd, error)

@@ -38,3 +38,17 @@ func TestBinaryInUserDirectoryRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestBinaryBeforeLastReleaseIsRefused(t *testing.T) {
+	for version, wantRefusal := range map[string]bool{"0.2.0": true, "0.3.0 (commit 83c9eb89ab57 of 2027-01-08)": false} {
+		file := filepath.Join(t.TempDir(), "weir")
+		script := "#!/bin/sh\n[ $1 = -v ] && echo 'weir version: weir/" + version + "' >&2\n"
+		if err := os.WriteFile(file, []byte(script), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		err := checkBinaryVersion(file, file)
+		if (err != nil) != wantRefusal || (wantRefusal && !strings.Contains(err.Error(), "stop all nodes, install")) {
+			t.Errorf("%s: %v", version, err)
+		}
+	}
+}

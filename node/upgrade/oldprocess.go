@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
@@ -43,9 +44,13 @@ func ConnectToOldProcess(f *os.File, version string) (*OldProcess, error) {
 	return &OldProcess{conn: c}, nil
 }
 
-// AwaitGreeting waits until the old process has answered, so that PID and Version are known before AcquireResources.
+// AwaitGreeting waits until the old process has answered, so that PID is known before AcquireResources. It refuses one that is too old.
 func (p *OldProcess) AwaitGreeting() error {
-	return p.receiveUntil(msgHello, func(m *HandoverMessage) error { return json.Unmarshal(m.body, &p.remoteHello) })
+	err := p.receiveUntil(msgHello, func(m *HandoverMessage) error { return json.Unmarshal(m.body, &p.remoteHello) })
+	if err == nil && buildinfo.IsTooOld(p.remoteHello.Version) {
+		return buildinfo.TooOldError("the running process")
+	}
+	return err
 }
 
 // Close closes the handover connection.
@@ -232,14 +237,6 @@ func (p *OldProcess) PID() int {
 		return 0
 	}
 	return p.remoteHello.PID
-}
-
-// Version returns the old process's version of weir, or "" if there is no old process.
-func (p *OldProcess) Version() string {
-	if p == nil {
-		return ""
-	}
-	return p.remoteHello.Version
 }
 
 // CanRollBack reports whether the old process may still roll back the upgrade.

@@ -165,6 +165,20 @@ func TestWireFormat(t *testing.T) {
 	}
 }
 
+func TestOldProcessBeforeLastReleaseIsRefused(t *testing.T) {
+	t.Parallel()
+	for version, wantRefusal := range map[string]bool{"0.1.0": true, "0.2.0": true, "0.3.0": false, "0.5.0": false} {
+		a, b := newConnPair(t)
+		if err := a.sendHello(version); err != nil {
+			t.Fatal(err)
+		}
+		err := (&OldProcess{conn: b}).AwaitGreeting()
+		if (err != nil) != wantRefusal || (wantRefusal && !strings.Contains(err.Error(), "stop all nodes, install")) {
+			t.Errorf("%s: %v", version, err)
+		}
+	}
+}
+
 func TestFeatureStatesAreCollectedByKind(t *testing.T) {
 	t.Parallel()
 	a, b := newConnPair(t)

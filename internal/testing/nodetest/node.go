@@ -39,6 +39,8 @@ type Node struct {
 	ShutdownTimeout string
 	// Join replaces the nodes that Run has created in this node's "join". It then never starts a cluster.
 	Join []*Node
+	// Version, if set, is the version that the next run states.
+	Version string
 	// Ingress, if not nil, makes the next run an Ingress controller.
 	Ingress *ingresscontroller.Options
 
@@ -134,7 +136,7 @@ func (n *Node) Launch() {
 		Prefix:     n.Path(""),
 		ConfigFile: "weir.conf",
 		ErrorLog:   "error.log",
-		Version:    version,
+		Version:    cmp.Or(n.Version, version),
 		Stderr:     io.Discard,
 		Ingress:    n.Ingress,
 		OnReady: func() error {

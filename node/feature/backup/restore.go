@@ -142,7 +142,6 @@ func (r *restoreJob) planDocuments() (*store.Import, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan.WeirVersion = r.backup.Version
 	var warnings []string
 	for _, feature := range admin.FeaturesOf[admin.RestoreAdjuster](r.env) {
 		more, err := feature.AdjustRestore(plan)

@@ -1,8 +1,9 @@
-package upgradeorigin
+package migration
 
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
@@ -16,15 +17,10 @@ import (
 // none, so an upgrade would put those changes into effect. A node that comes from 0.1.0 therefore resets them, in a change that the history
 // lists and that can be undone. It ignores them until the reset is committed.
 
-// markInheritedEdits records which log entries 0.1.0 has written, if it has run last. Raft must be open.
-func (s *Service) markInheritedEdits() {
-	last := max(s.env.Raft().Status().LastIndex, s.cluster.State().Index())
-	s.update(func(l *localState) {
-		if s.hasNewEvidence && l.Origin == origin010 {
-			l.InheritedIndex = last
-		}
-	})
-}
+const (
+	minRetryDelay = 200 * time.Millisecond
+	maxRetryDelay = 10 * time.Second
+)
 
 func (s *Service) upstreamsWithoutZone() (keys []config.UpstreamKey) {
 	for _, u := range s.balancer.UpstreamConfigs() {
@@ -40,7 +36,7 @@ func (s *Service) suspendInheritedEdits() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keys []config.UpstreamKey
-	if s.local.InheritedIndex != 0 {
+	if s.outcome.InheritedIndex != 0 {
 		keys = s.upstreamsWithoutZone()
 	}
 	if !slices.Equal(keys, s.suspended) {
@@ -51,7 +47,7 @@ func (s *Service) suspendInheritedEdits() {
 
 // resetInheritedEdits repeats the reset until it is committed.
 func (s *Service) resetInheritedEdits(ctx context.Context) {
-	last := s.state().InheritedIndex
+	last := s.currentOutcome().InheritedIndex
 	if last == 0 {
 		return
 	}
@@ -61,7 +57,7 @@ func (s *Service) resetInheritedEdits(ctx context.Context) {
 			return
 		}
 	}
-	s.update(func(l *localState) { l.InheritedIndex = 0 })
+	s.update(func(o *outcome) { o.InheritedIndex = 0 })
 	s.suspendInheritedEdits()
 }
 

@@ -1,0 +1,43 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-lb/weir/internal/buildinfo"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/transport"
+)
+
+// RPCHashMapping returns the node's default mapping of consistent hashes, as the name of a release.
+//
+// COMPAT(0.3.0): that release states no version, and is the first one with this method.
+const RPCHashMapping = "hash-mapping"
+
+// Version returns this node's version of weir.
+func (c *Cluster) Version() string { return c.opts.Version }
+
+// IsTooOld reports whether the node at addr, which has stated the given version, cannot work together with this one.
+func (c *Cluster) IsTooOld(ctx context.Context, addr, version string) bool {
+	if version != "" {
+		return buildinfo.IsTooOld(version)
+	}
+	// COMPAT(0.3.0): only a call tells it from the releases before it.
+	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
+	defer cancel()
+	_, err := c.Link().Call(ctx, addr, RPCHashMapping, nil)
+	return transport.IsUnknownMethod(err)
+}
+
+// checkJoinerVersion implements consensus.Options.CheckJoiner. A node that does not serve refuses none, because it may be the one that
+// waits for the others to be upgraded.
+func (c *Cluster) checkJoinerVersion(ctx context.Context, name, addr, version string) error {
+	if !c.readiness.Facts().PortsListen || !c.IsTooOld(ctx, addr, version) {
+		return nil
+	}
+	err := buildinfo.TooOldError(fmt.Sprintf("node %q", name))
+	if _, wasLogged := c.refusedNodes.LoadOrStore(name, true); !wasLogged {
+		c.log.Logf(errorlog.Error, 0, "cluster: %v", err)
+	}
+	return err
+}
