@@ -61,10 +61,7 @@ func (f generatedFiles) Data(path string) (name string, data []byte, err error) 
 // ParseSnippet parses text on its own, so that it cannot close an enclosing block. It reads no file. origin is the File of the
 // positions. The error is an *[Error].
 func ParseSnippet(origin, text string) ([]*Directive, error) {
-	normalized, err := NormalizeFileText([]byte(text))
-	if err != nil {
-		return nil, Pos{File: origin}.Errorf("%v", err)
-	}
+	normalized := NormalizeFileText([]byte(text))
 	p := &parser{lookalikeChars: map[Pos]*lookalikeChar{}, includeForbiddenIn: "a snippet"}
 	list := p.parseToEOF(newLexer(origin, normalized), 0)
 	if len(p.errs) > 0 {

@@ -91,10 +91,7 @@ func (p *parser) readFile(name string, at Pos) ([]byte, error) {
 	if err != nil {
 		return nil, openError(name, at, err)
 	}
-	text, err = NormalizeFileText(text)
-	if err != nil {
-		return nil, Pos{name, 1}.Errorf("%v", err)
-	}
+	text = NormalizeFileText(text)
 	if p.textByName == nil {
 		p.textByName = map[string][]byte{}
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -55,22 +56,19 @@ func (r *Redactor) RedactChange(before, after []byte) (redactedBefore, redactedA
 }
 
 func (r *Redactor) replaceSecrets(text []byte, replacement func(secret string) string) []byte {
-	text = redactPEM(text)
-	normalized, err := NormalizeFileText(text)
-	if err != nil { // secrets cannot be found in this encoding
+	text = redactPEM(DecodeText(text))
+	if bytes.IndexByte(text, 0) >= 0 { // it is no text, so its secrets cannot be found
 		return []byte(replacement(string(text)) + "\n")
 	}
-	byteOrderMarkLen := len(text) - len(normalized)
 	var out []byte
 	copied := 0
-	for _, secret := range r.findSecrets(normalized) {
-		start := byteOrderMarkLen + secret.start
-		if start < copied {
+	for _, secret := range r.findSecrets(convertLoneCRs(text)) {
+		if secret.start < copied {
 			continue
 		}
-		out = append(out, text[copied:start]...)
+		out = append(out, text[copied:secret.start]...)
 		out = append(out, replacement(secret.text)...)
-		copied = start + len(secret.text)
+		copied = secret.start + len(secret.text)
 	}
 	return append(out, text[copied:]...)
 }

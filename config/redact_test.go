@@ -66,8 +66,11 @@ func TestSecretsAreRedacted(t *testing.T) {
 			t.Errorf("%.80s: %.300s", text, shown)
 		}
 	}
-	if got := r.Redact([]byte("\xff\xfes\x00")); string(got) != hiddenSecret+"\n" {
-		t.Errorf("UTF-16: %q", got)
+	utf16 := strings.Join(strings.Split("secure_link_secret word;", ""), "\x00") + "\x00"
+	for text, want := range map[string]string{"\xff\xfe" + utf16: "secure_link_secret " + hiddenSecret + ";", utf16: hiddenSecret + "\n"} {
+		if got := r.Redact([]byte(text)); string(got) != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ func GuessPIDAndDataPaths(opts Options) (pids, dirs []string) {
 		}
 		seen[name] = true
 		if text, err := o.ReadFile(name); err == nil {
-			texts = append(texts, strings.TrimPrefix(string(text), "\ufeff"))
+			texts = append(texts, string(NormalizeFileText(text)))
 		}
 	}
 	read(o.File)
@@ -64,11 +64,7 @@ func IncludeArgs(text []byte) iter.Seq[string] {
 // directiveWords returns the name and arguments of each directive in the text of one file, up to its first syntax error.
 func directiveWords(text []byte) iter.Seq[[]string] {
 	return func(yield func([]string) bool) {
-		text, err := NormalizeFileText(text)
-		if err != nil {
-			return
-		}
-		l := newLexer("", text)
+		l := newLexer("", NormalizeFileText(text))
 		for {
 			words, end, err := l.next()
 			if err != nil || end == endFile || !yield(words) {

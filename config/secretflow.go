@@ -64,9 +64,7 @@ func (f *SecretFlow) Redactor(fileNames ...string) *Redactor {
 }
 
 func (f *SecretFlow) addFile(file File, block scannedBlock) {
-	if text, err := NormalizeFileText(file.Text); err == nil {
-		scanDirectives(text, block, f.addDirective)
-	}
+	scanDirectives(NormalizeFileText(file.Text), block, f.addDirective)
 }
 
 func (f *SecretFlow) addTableFile(file File, table scannedBlock) {

@@ -7,21 +7,29 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/weir-lb/weir/internal/ascii"
 )
 
-// NormalizeFileText normalizes the text of a file: it removes a UTF-8 byte-order mark and converts CR-only line endings to LF.
-// It returns an error for UTF-16. Every text file that a configuration names goes through it.
-func NormalizeFileText(text []byte) ([]byte, error) {
-	if isUTF16(text) {
-		return nil, errors.New("file is encoded in UTF-16, save it as UTF-8")
+// DecodeText returns the text of a file without its byte-order mark. If that announces UTF-16, it converts the text to UTF-8; any other bytes
+// stay as they are. Binary data must not pass through it, because it may begin like a mark.
+func DecodeText(file []byte) []byte {
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // invalid UTF-16 becomes U+FFFD, so it cannot fail
+	return text
+}
+
+// NormalizeFileText is DecodeText, and also converts CR-only line endings to LF. Every text file that a configuration names goes through it.
+func NormalizeFileText(file []byte) []byte { return convertLoneCRs(DecodeText(file)) }
+
+// convertLoneCRs converts a text whose lines end with CR alone, as in classic Mac OS. All offsets stay the same.
+func convertLoneCRs(text []byte) []byte {
+	if bytes.IndexByte(text, '\n') >= 0 {
+		return text
 	}
-	if bytes.IndexByte(text, '\n') < 0 { // classic Mac OS ends lines with CR alone
-		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
-	}
-	return bytes.TrimPrefix(text, []byte("\ufeff")), nil
+	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 }
 
 // lookalikeChar is a character that is invisible or resembles configuration syntax but has no meaning. It typically comes
@@ -40,12 +48,7 @@ func findLookalike(at Pos, word []byte) *lookalikeChar {
 	if bytes.HasPrefix(word, []byte("```")) {
 		return &lookalikeChar{at, strconv.Quote(string(word)) + " is a Markdown code fence, remove it"}
 	}
-	for i := 0; i < len(word); {
-		r, size := utf8.DecodeRune(word[i:])
-		if size == 1 && r == utf8.RuneError {
-			r = decodeWindows1252(word[i])
-		}
-		i += size
+	for _, r := range string(word) {
 		if name, instead := describeLookalike(r); name != "" {
 			return &lookalikeChar{at, fmt.Sprintf("%.60s contains %s (U+%04X)%s", strconv.Quote(string(word)), name, r, instead)}
 		}
@@ -53,24 +56,13 @@ func findLookalike(at Pos, word []byte) *lookalikeChar {
 	return nil
 }
 
-// decodeWindows1252 decodes the Windows-1252 characters that describeLookalike recognizes.
-func decodeWindows1252(c byte) rune {
-	switch c {
-	case 0x91, 0x92:
-		return '‘' + rune(c-0x91)
-	case 0x93, 0x94:
-		return '“' + rune(c-0x93)
-	case 0xa0:
-		return '\u00a0'
-	}
-	return utf8.RuneError
-}
-
 // describeLookalike returns the name of a lookalike character and a hint about what was intended. Both are empty for
 // other characters.
 func describeLookalike(r rune) (name, instead string) {
 	const hintUseSpace, hintRemove = " instead of a regular space", ", remove it"
 	switch {
+	case r == 0:
+		return "a NUL character", ", save the file as UTF-8"
 	case r < ' ' && r != '\t' && r != '\r', r == 0x7f:
 		return "a control character", hintRemove
 	case r < 0x80:
@@ -109,19 +101,17 @@ func (c *Config) reportLookalikes(lookalikes map[Pos]*lookalikeChar) {
 	}
 }
 
-// NormalizeJSON returns text without a byte-order mark if it is one valid JSON value. Otherwise the error names the
+// NormalizeJSON returns the result of NormalizeFileText if it is one valid JSON value. Otherwise the error names the
 // position and the cause.
 func NormalizeJSON(text []byte) ([]byte, error) {
-	text, err := NormalizeFileText(text)
+	text = NormalizeFileText(text)
 	switch {
-	case err != nil:
-		return nil, err
 	case json.Valid(text):
 		return text, nil
 	case len(ascii.TrimSpace(text)) == 0:
 		return nil, errors.New("expected a JSON value, got empty input")
 	}
-	err = json.Unmarshal(text, new(json.RawMessage))
+	err := json.Unmarshal(text, new(json.RawMessage))
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		before := text[:syntax.Offset-1]
 		line := 1 + bytes.Count(before, []byte("\n"))
@@ -129,13 +119,4 @@ func NormalizeJSON(text []byte) ([]byte, error) {
 		err = fmt.Errorf("line %d, column %d: %w", line, column, err)
 	}
 	return nil, err
-}
-
-// isUTF16 reports whether text starts with a UTF-16 byte-order mark, or with an ASCII character in UTF-16.
-func isUTF16(text []byte) bool {
-	if len(text) < 2 {
-		return false
-	}
-	start := string(text[:2])
-	return start == "\xff\xfe" || start == "\xfe\xff" || (text[0] == 0) != (text[1] == 0)
 }

@@ -1,6 +1,9 @@
 package config
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // A lookalike character in pasted text is reported as the cause, with its line.
 func TestLookalikeCharacters(t *testing.T) {
@@ -9,13 +12,12 @@ func TestLookalikeCharacters(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"byte-order mark", "\ufeff" + good, ""},
 		{"CRLF", "http {\r\n# a comment\r\nserver {\r\nlisten 80;\r\n}\r\n}\r\n", ""},
-		{"UTF-16", "\xff\xfeh\x00t\x00", "error: file is encoded in UTF-16, save it as UTF-8 in weir.conf:1\n"},
-		{"UTF-16 without a mark", "h\x00t\x00", "error: file is encoded in UTF-16, save it as UTF-8 in weir.conf:1\n"},
+		{"UTF-16", "\xff\xfe" + strings.Join(strings.Split(good, ""), "\x00") + "\x00", ""},
+		{"UTF-16 without a mark", "h\x00t\x00;\x00", "error: \"h\\x00t\\x00\" contains a NUL character (U+0000), save the file as UTF-8 in weir.conf:1\n"},
+		{"Latin-1 is free", "http { server { root /srv/gr\xf6\xdfe; } }", ""},
 		{"two files in one", good + "\ufeffevents {}", "error: \"\\ufeffevents\" contains a byte-order mark (U+FEFF), remove it in weir.conf:6\n"},
 		{"no-break space", "http {\nserver {\nlisten\u00a080;\n}\n}",
 			"error: \"listen\\u00a080\" contains a no-break space (U+00A0) instead of a regular space in weir.conf:3\n"},
-		{"no-break space of Windows", "http {\nserver {\nlisten\xa080;\n}\n}",
-			"error: \"listen\\xa080\" contains a no-break space (U+00A0) instead of a regular space in weir.conf:3\n"},
 		{"indented by them", "http {\n\u00a0server {\nlisten 80;\n}\n}",
 			"error: \"\\u00a0server\" contains a no-break space (U+00A0) instead of a regular space in weir.conf:2\n"},
 		{"in a name", "http { server { server_name a\u00a0; } }",

@@ -152,10 +152,10 @@ func (c *registryClient) loadTLSConfig() (*tls.Config, error) {
 	return conf, nil
 }
 
-// readText returns the contents of a file without a byte order mark and surrounding white space.
+// readText returns the text of a file without surrounding white space.
 func (c *registryClient) readText(name string) (string, error) {
 	text, err := c.readFile(name)
-	return ascii.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")), err
+	return ascii.TrimSpace(string(config.DecodeText(text))), err
 }
 
 // readTokenOrNameFile returns the contents of a file that holds a token or a name, or "" if name is empty.

@@ -42,11 +42,9 @@ func (c *compiler) readStickyKey(file string) (key sticky.Key, err error) {
 		return key, fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
 	if len(text) != sticky.KeySize { // a file of exactly KeySize bytes is the raw key and needs no decoding
-		text, err = config.NormalizeFileText(text)
+		text = config.NormalizeFileText(text)
 	}
-	if err == nil {
-		key.Secret, err = sticky.ParseKey(text)
-	}
+	key.Secret, err = sticky.ParseKey(text)
 	if err != nil {
 		return key, fmt.Errorf("sticky key %q: %w", file, err)
 	}

@@ -15,24 +15,28 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/configblocks"
 )
 
 // readLines calls visit with each line of a log, which may be gzipped. A line above maxLineSize is cut.
 func readLines(log io.Reader, visit func(line []byte) error) error {
-	r := bufio.NewReaderSize(log, maxLineSize)
+	r := bufio.NewReader(log)
 	if magic, _ := r.Peek(2); string(magic) == "\x1f\x8b" {
 		unzipped, err := gzip.NewReader(r)
 		if err != nil {
 			return err
 		}
-		r = bufio.NewReaderSize(unzipped, maxLineSize)
+		r = bufio.NewReader(unzipped)
 	}
+	r = bufio.NewReaderSize(transform.NewReader(r, unicode.BOMOverride(transform.Nop)), maxLineSize)
 	for isLineStart := true; ; {
 		line, err := r.ReadSlice('\n')
 		if isLineStart {
-			if err := visit(bytes.TrimRight(bytes.TrimPrefix(line, []byte("\ufeff")), "\r\n")); err != nil {
+			if err := visit(bytes.TrimRight(line, "\r\n")); err != nil {
 				return err
 			}
 		}

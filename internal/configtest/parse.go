@@ -62,13 +62,11 @@ func Parse(file string, text []byte) (tests []*Test, problems []Problem) {
 	if len(text) > MaxFileSize {
 		return nil, []Problem{{File: file, Message: "the file is larger than 16 MB; split it"}}
 	}
-	text, err := config.NormalizeFileText(text)
-	if err != nil {
-		return nil, []Problem{{File: file, Message: err.Error()}}
-	}
+	text = config.NormalizeFileText(text)
 	at := config.Pos{File: file}
 	for line := range strings.Lines(string(text)) {
 		at.Line++
+		var err error
 		tests, err = parseLine(tests, strings.TrimSpace(line), at)
 		if err == nil {
 			continue

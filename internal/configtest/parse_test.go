@@ -36,7 +36,6 @@ func TestParseErrors(t *testing.T) {
 		get + "body ~ (":                       "missing closing",
 		get + `body "a`:                        "invalid quoted",
 		get + strings.Repeat("a", 1<<17):       "longer than 64 KB",
-		"\xff\xfeG\x00E\x00":                   "UTF-16",
 	} {
 		if tests, problems := Parse("f", []byte(text)); tests != nil || len(problems) != 1 || !strings.Contains(problems[0].String(), want) {
 			t.Errorf("%.50q: %v, want %q", text, problems, want)

@@ -152,7 +152,7 @@ func (p *Replay) Read(name string, log io.Reader) error {
 		if len(bytes.TrimSpace(line)) == 0 {
 			return nil
 		}
-		if s.Lines == before.Lines && bytes.Contains(line, []byte("\r")) && !bytes.Contains(line, []byte{0}) { // NUL suggests UTF-16
+		if s.Lines == before.Lines && bytes.Contains(line, []byte("\r")) {
 			return errors.New("the lines end with CR alone; convert them to LF")
 		}
 		s.Lines++

@@ -56,10 +56,7 @@ func newVerifier(slots int) *passwordVerifier {
 // parse parses lines of the form "name:hash" or "name:hash:comment". It ignores empty lines and lines that start with
 // #. The first line for a name wins. report is called for each invalid line.
 func (v *passwordVerifier) parse(text []byte, report func(line int, err error)) (*Users, error) {
-	plain, err := config.NormalizeFileText(text)
-	if err != nil {
-		return nil, err
-	}
+	plain := config.NormalizeFileText(text)
 	u := &Users{verifier: v, byName: map[string]*user{}}
 	n := 0
 	for line := range strings.Lines(string(plain)) {

@@ -72,6 +72,7 @@ func TestFileFormatVariants(t *testing.T) {
 	for _, text := range []string{
 		"bob:{PLAIN}secret",
 		"\ufeffbob:{PLAIN}secret\n",
+		"\xff\xfe" + strings.Join(strings.Split("bob:{PLAIN}secret", ""), "\x00") + "\x00",
 		"# users\r\n\r\nbob:{PLAIN}secret\r\neve:{PLAIN}x\r\n",
 		"bob:{PLAIN}secret:Bob of sales\n",
 		"\n \n\t# x\n  bob:{PLAIN}secret\n",
@@ -87,9 +88,6 @@ func TestFileFormatVariants(t *testing.T) {
 	}
 	if _, reported := parseUsers(t, "bob\n"); !strings.HasPrefix(reported, "1: ignoring line without a colon") {
 		t.Error(reported)
-	}
-	if _, err := newVerifier(1).parse([]byte("\xff\xfeb\x00:\x00"), nil); err == nil || !strings.Contains(err.Error(), "UTF-16") {
-		t.Error(err)
 	}
 }
 

@@ -38,10 +38,7 @@ type verifiedTokenEntry struct {
 // ParseKeySet parses a key set or a single key. It skips keys of unknown type and invalid keys (RFC 7517, 5), but fails
 // if there are invalid keys and no valid one.
 func ParseKeySet(text []byte) (*KeySet, error) {
-	plain, err := config.NormalizeFileText(text)
-	if err != nil {
-		return nil, err
-	}
+	plain := config.NormalizeFileText(text)
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}

@@ -172,8 +172,7 @@ func parseState(raw []byte) (list []Entry, intact bool, err error) {
 	text := raw
 	intact = json.Valid(raw)
 	if !intact {
-		text, err = config.NormalizeFileText(raw)
-		if err == nil && len(bytes.Trim(text, jsonSpace)) == 0 {
+		if len(bytes.Trim(config.DecodeText(raw), jsonSpace)) == 0 {
 			return nil, false, nil
 		}
 		text, err = config.NormalizeJSON(raw)

@@ -182,7 +182,7 @@ func TestStateFileVariants(t *testing.T) {
 		"":                               "[] <nil>",
 		"\ufeff\r\n":                     "[] <nil>",
 		"\ufeff{\r\n\"a\": \"1\"\r\n}":   "[{a 1 0}] <nil>",
-		"\xff\xfe{\x00}\x00":             "UTF-16",
+		"\xff\xfe{\x00}\x00":             "[] <nil>",
 		"{\n \"a\": \"1\",\n \"b\": \"2": "line 3, column 8: unexpected end",
 		"{\n \"a\": 1x\n,\"b\": \"\"\n}": "line 2, column 8: invalid character 'x'",
 		"{\"a\":\"1\"\n}\n{\"b\":\"2\"}": "line 3, column 1",

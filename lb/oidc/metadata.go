@@ -1,13 +1,13 @@
 package oidc
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/url"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/jwt"
 )
@@ -32,7 +32,7 @@ type metadata struct {
 
 func parseMetadata(text []byte, issuer string) (*metadata, error) {
 	m := &metadata{}
-	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), m); err != nil {
+	if err := json.Unmarshal(config.DecodeText(text), m); err != nil {
 		return nil, fmt.Errorf("invalid metadata: %w", err)
 	}
 	if m.Issuer != issuer {

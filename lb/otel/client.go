@@ -107,7 +107,7 @@ func newTransport(e *config.OTelExporter, o *Options) (*http.Transport, error) {
 	}
 	text, err := o.ReadFile(e.TrustedCertificate)
 	roots := x509.NewCertPool()
-	if err == nil && !roots.AppendCertsFromPEM(bytes.TrimPrefix(text, []byte("\uFEFF"))) {
+	if err == nil && !roots.AppendCertsFromPEM(config.NormalizeFileText(text)) {
 		err = errors.New("the file contains no PEM certificate")
 	}
 	if err != nil {

@@ -100,7 +100,7 @@ func (f *FileLoader) loadCAs(file string) ([]*x509.Certificate, error) {
 				list = append(list, c)
 				continue
 			}
-			if _, whole := parseDERSequence(der); !whole {
+			if !isDERSequence(der) {
 				return fail(fmt.Sprintf("certificate %d is malformed", i+1))
 			}
 			f.warn("ignoring malformed trusted certificate %d in %q: %v", i+1, displayName(file), err)

@@ -132,7 +132,7 @@ func parseChainFile(file pemFile) (*tls.Certificate, error) {
 		return fail("PEM_read_bio_X509()", fmt.Sprintf("cannot parse the first certificate in the file: %v", certificateParseError(c.Certificate[0], err)))
 	}
 	for i, der := range c.Certificate {
-		if _, ok := parseDERSequence(der); !ok {
+		if !isDERSequence(der) {
 			return fail("PEM_read_bio_X509()", fmt.Sprintf("certificate %d is malformed", i+1))
 		}
 	}
@@ -189,10 +189,7 @@ func (f *FileLoader) loadPasswords(file string) ([][]byte, error) {
 	if err != nil {
 		return nil, openError(file, err)
 	}
-	text, err = config.NormalizeFileText(text)
-	if err != nil {
-		return nil, fmt.Errorf("%q: %w", file, err)
-	}
+	text = config.NormalizeFileText(text)
 	var list [][]byte
 	for line := range bytes.Lines(text) {
 		line = bytes.TrimRight(line, "\r\n")

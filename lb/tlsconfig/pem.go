@@ -2,7 +2,6 @@ package tlsconfig
 
 import (
 	"bytes"
-	"crypto/x509"
 	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
@@ -16,10 +15,7 @@ import (
 // decodePEMBlocks returns the PEM blocks in text, ignoring anything between them. As in OpenSSL, a truncated or corrupt
 // block is an error, so that part of a bundle is not mistaken for all of it.
 func decodePEMBlocks(text []byte) ([]*pem.Block, error) {
-	text, err := config.NormalizeFileText(text)
-	if err != nil {
-		return nil, err
-	}
+	text = config.NormalizeFileText(text)
 	const begin = "-----BEGIN "
 	var list []*pem.Block
 	for line := 1; len(text) > 0; line++ {
@@ -56,46 +52,20 @@ func wrongContentHint(wanted string, text []byte, found []*pem.Block) string {
 		}
 		return fmt.Sprintf(": the file contains no %s, only %s", wanted, strings.Join(slices.Compact(kinds), ", "))
 	}
-	if form, convert := detectBinaryFormat(text); form != "" {
-		return fmt.Sprintf(": the file is in %s format, not PEM; convert it with \"openssl %s\"", form, convert)
-	}
+	text = config.NormalizeFileText(text)
 	at := bytes.Index(text, []byte("-----BEGIN"))
 	switch {
 	case len(ascii.TrimSpace(text)) == 0:
 		return ": the file is empty"
 	case at < 0:
-		return ": the file is not in PEM format (no -----BEGIN line)"
+		return ": the file is not in PEM format (no -----BEGIN line); convert DER or PKCS#12 with openssl"
 	}
 	return fmt.Sprintf(": the -----BEGIN marker in line %d must be on a line of its own", 1+bytes.Count(text[:at], []byte("\n")))
 }
 
-// detectBinaryFormat recognizes formats that are often supplied instead of PEM. It returns the format and the openssl
-// command that converts it.
-func detectBinaryFormat(text []byte) (form, convert string) {
-	if _, err := x509.ParseCertificate(text); err == nil {
-		return "DER", "x509 -inform DER"
-	}
-	if _, err := x509.ParseRevocationList(text); err == nil {
-		return "DER", "crl -inform DER"
-	}
-	for _, kind := range []string{"RSA PRIVATE KEY", "EC PRIVATE KEY", "PRIVATE KEY"} {
-		if _, err := parseDERKey(kind, text); err == nil {
-			return "DER", "pkey -inform DER"
-		}
-	}
-	if rest, ok := parseDERSequence(text); ok {
-		var version int
-		if _, err := asn1.Unmarshal(rest, &version); err == nil && version == 3 {
-			return "PKCS#12", "pkcs12 -nodes"
-		}
-		return "DER", "asn1parse -inform DER"
-	}
-	return "", ""
-}
-
-// parseDERSequence returns the contents of text if it is exactly one DER SEQUENCE.
-func parseDERSequence(text []byte) ([]byte, bool) {
+// isDERSequence reports whether der is exactly one DER SEQUENCE.
+func isDERSequence(der []byte) bool {
 	var outer asn1.RawValue
-	rest, err := asn1.Unmarshal(text, &outer)
-	return outer.Bytes, err == nil && len(rest) == 0 && outer.Tag == asn1.TagSequence && outer.IsCompound
+	rest, err := asn1.Unmarshal(der, &outer)
+	return err == nil && len(rest) == 0 && outer.Tag == asn1.TagSequence && outer.IsCompound
 }

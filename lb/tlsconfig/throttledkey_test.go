@@ -15,7 +15,7 @@ import (
 // At most GOMAXPROCS RSA signatures run at once; the next waits for a free slot.
 func TestRSASigningIsThrottled(t *testing.T) {
 	t.Parallel()
-	all, err := yield.NewOn(host.Host{})
+	all, err := yield.New(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -121,11 +121,8 @@ func readPassword(n *config.BGPNeighbor, readFile func(string) ([]byte, error)) 
 }
 
 func parsePassword(text []byte) ([]byte, error) {
-	text, err := config.NormalizeFileText(text)
-	password := bytes.Trim(text, " \t\r\n")
+	password := bytes.Trim(config.NormalizeFileText(text), " \t\r\n")
 	switch {
-	case err != nil:
-		return nil, err
 	case len(password) == 0:
 		return nil, errors.New("it is empty")
 	case bytes.ContainsAny(password, "\r\n"):

@@ -71,7 +71,7 @@ func TestPasswordFiles(t *testing.T) {
 		"s3cret\r":                 "s3cret",
 		"\n":                       "it is empty",
 		"one\ntwo\n":               "it must have only one line",
-		"\xff\xfes\x003\x00\n\x00": "file is encoded in UTF-16, save it as UTF-8",
+		"\xff\xfes\x003\x00\n\x00": "s3",
 		strings.Repeat("x", 81):    "the password is longer than 80 bytes",
 	} {
 		password, err := parsePassword([]byte(text))

@@ -114,7 +114,7 @@ func (p *packer) readOrigin() error {
 	if err != nil {
 		return fmt.Errorf("cannot read %s: %w", path, err)
 	}
-	dir := strings.TrimRight(strings.TrimPrefix(string(text), "\ufeff"), "\r\n")
+	dir := strings.TrimRight(string(config.DecodeText(text)), "\r\n")
 	if !isValidDir(dir) {
 		return fmt.Errorf("%s must contain one absolute path, that of the directory from which the version was applied", path)
 	}

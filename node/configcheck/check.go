@@ -165,10 +165,7 @@ func (c *checker) loadOwnFileWith(appended string) (*config.Config, error) {
 		}
 		text, err := c.readFile(name)
 		if name == o.File {
-			if normalized, encodingErr := config.NormalizeFileText(text); encodingErr == nil {
-				text = slices.Concat(normalized, []byte(appended))
-			}
-			return text, err
+			return append(config.NormalizeFileText(text), appended...), err
 		}
 		if !isUnavailable(err) {
 			return text, err
@@ -274,7 +271,7 @@ func (c *checker) compile(cfg *config.Config) bool {
 	}
 	balancer, err := lb.New(options)
 	if err == nil {
-		_, acmeErr := acme.NewConfigOn(options.Host, cfg, nil)
+		_, acmeErr := acme.NewConfig(options.Host, cfg, nil)
 		err = errors.Join(acmeErr, balancer.Compile(cfg), balancer.Close())
 	}
 	for _, e := range splitErrors(err) {

@@ -173,9 +173,12 @@ func TestFilesAsEditorsSaveThem(t *testing.T) {
 		"site.conf": windows("http {\nserver {\nlisten 8080;\nreturn 200 $typo;\n}\n}\n"),
 	})
 	expectFindings(t, r.Errors, "site.conf:4: typo")
-	const utf16 = "\xff\xfeh\x00t\x00t\x00p\x00{\x00}\x00"
-	expectFindings(t, checkFiles(t, Options{}, map[string]string{"site.conf": utf16}).Errors, "site.conf:1: UTF-16")
-	expectFindings(t, checkFiles(t, Options{OwnFile: "node.conf"}, map[string]string{"node.conf": utf16}).Errors, "node.conf:1: UTF-16")
+	utf16 := func(text string) string { return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00" }
+	r = checkFiles(t, Options{OwnFile: "node.conf"}, map[string]string{
+		"node.conf": utf16("shared_config { ports 8080; }"),
+		"site.conf": utf16("http {\nserver { listen 8080; return 200 $typo; } }"),
+	})
+	expectFindings(t, r.Errors, "site.conf:2: typo")
 }
 
 func FuzzParseMessage(f *testing.F) {

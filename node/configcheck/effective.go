@@ -230,7 +230,7 @@ func (l *Loaded) unusedCopies() (warnings []string) {
 			if err != nil {
 				continue
 			}
-			if normalized, _ := config.NormalizeFileText(text); !isRead[path] && !bytes.Equal(text, f.Text) && !bytes.Equal(normalized, f.Text) {
+			if !isRead[path] && !bytes.Equal(config.NormalizeFileText(text), config.NormalizeFileText(f.Text)) {
 				warnings = append(warnings, fmt.Sprintf("%s includes %s, not its copy %s; to compare the copy, make the include relative",
 					l.loader.display(l.loader.mainFile), f.Name, l.loader.display(path)))
 			}

@@ -1,25 +1,18 @@
 package control
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"strings"
-)
 
-// asciiText returns a file of ASCII characters without byte-order marks, and converted from UTF-16, which PowerShell writes.
-func asciiText(file []byte) string {
-	for _, extra := range []string{"\x00", "\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
-		file = bytes.ReplaceAll(file, []byte(extra), nil)
-	}
-	return string(file)
-}
+	"github.com/weir-lb/weir/config"
+)
 
 // ParseToken returns the bearer token in a file or a variable. Its errors do not quote the text.
 func ParseToken(text []byte) (string, error) {
-	token := strings.TrimSpace(asciiText(text))
+	token := strings.TrimSpace(string(config.DecodeText(text)))
 	switch {
 	case token == "":
 		return "", errors.New("it is empty")
@@ -31,19 +24,11 @@ func ParseToken(text []byte) (string, error) {
 	return token, nil
 }
 
-// ParseCAs returns the certificates in a PEM or DER file.
+// ParseCAs returns the certificates in a PEM file.
 func ParseCAs(file []byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
-	if c, err := x509.ParseCertificate(file); err == nil {
-		pool.AddCert(c)
-		return pool, nil
-	}
-	var text []byte
-	for line := range strings.FieldsFuncSeq(asciiText(file), func(r rune) bool { return r == '\r' || r == '\n' }) {
-		text = append(text, strings.TrimSpace(line)+"\n"...)
-	}
-	if !pool.AppendCertsFromPEM(text) {
-		return nil, errors.New(`it has no certificate; one begins with "-----BEGIN CERTIFICATE-----"`)
+	if !pool.AppendCertsFromPEM(config.NormalizeFileText(file)) {
+		return nil, errors.New(`it has no PEM certificate; one begins with the unindented line "-----BEGIN CERTIFICATE-----"`)
 	}
 	return pool, nil
 }

@@ -64,14 +64,20 @@ func newCertificate(t *testing.T, ca *tls.Certificate) *tls.Certificate {
 	return &tls.Certificate{Certificate: append([][]byte{der}, ca.Certificate...), Leaf: leaf, PrivateKey: key}
 }
 
+func poolOf(ca *tls.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AddCert(ca.Leaf)
+	return pool
+}
+
 func TestRemoteVerifiesServer(t *testing.T) {
 	t.Parallel()
 	ca := newCertificate(t, nil)
 	other := newCertificate(t, nil)
 	pin := identity.Pin(ca.Leaf)
 	otherPin := identity.Pin(other.Leaf)
-	pool, _ := ParseCAs(ca.Certificate[0])
-	otherPool, _ := ParseCAs(other.Certificate[0])
+	pool := poolOf(ca)
+	otherPool := poolOf(other)
 	byAddress := serveOnLoopback(t, newCertificate(t, ca), serveNodes)
 	byName := strings.Replace(byAddress, "127.0.0.1", "localhost", 1)
 	forged := newCertificate(t, other)
@@ -125,8 +131,8 @@ func savedForms(text string) []string {
 	crlf := strings.ReplaceAll(text+"\n", "\n", "\r\n")
 	littleEndian := strings.Join(strings.Split(crlf, ""), "\x00") + "\x00"
 	return []string{
-		text, text + "\n\n", crlf, "\xef\xbb\xbf" + crlf, strings.ReplaceAll(text, "\n", "\r"), "  " + strings.ReplaceAll(text, "\n", " \n  "),
-		littleEndian, "\xff\xfe" + littleEndian, "\xfe\xff\x00" + strings.TrimSuffix(littleEndian, "\x00"),
+		text, text + "\n\n", crlf, "\xef\xbb\xbf" + crlf, strings.ReplaceAll(text, "\n", "\r"),
+		"\xff\xfe" + littleEndian, "\xfe\xff\x00" + strings.TrimSuffix(littleEndian, "\x00"),
 	}
 }
 
@@ -137,13 +143,17 @@ func TestCredentialFilesAsPeopleSaveThem(t *testing.T) {
 			t.Errorf("%q: got %q, %v", text, token, err)
 		}
 	}
-	for _, text := range []string{"", " \n", "weir_secret\nweir_secret", "Bearer weir_secret", `"weir_secret"`, "weir_secret\u200b"} {
+	for _, text := range []string{"", " \n", "weir_secret\nweir_secret", "Bearer weir_secret", `"weir_secret"`, "weir_secret\u200b", "w\x00e\x00"} {
 		if _, err := ParseToken([]byte(text)); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: got %v", text, err)
 		}
 	}
-	der := newCertificate(t, nil).Certificate[0]
-	want, _ := ParseCAs(der)
+	certificate := newCertificate(t, nil)
+	der := certificate.Certificate[0]
+	if _, err := ParseCAs(der); err == nil || !strings.Contains(err.Error(), "no PEM certificate") {
+		t.Errorf("DER: got %v", err)
+	}
+	want := poolOf(certificate)
 	for _, text := range savedForms(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))) {
 		if pool, err := ParseCAs([]byte(text)); err != nil || !pool.Equal(want) {
 			t.Errorf("%q: got %v", text, err)

@@ -235,10 +235,7 @@ func decodeSingleUseToken(encoded string) *Token {
 
 // ParseToken decodes a token. It ignores white space, which terminals and mail programs insert in long lines.
 func ParseToken(text []byte) (*Token, error) {
-	text, err := config.NormalizeFileText(text)
-	if err != nil {
-		return nil, fmt.Errorf("invalid join token: %w", err)
-	}
+	text = config.NormalizeFileText(text)
 	word := strings.Join(strings.Fields(string(text)), "")
 	var t *Token
 	switch prefix := regexp.MustCompile(`^weir[0-9]+-`).FindString(word); prefix {

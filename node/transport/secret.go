@@ -72,10 +72,7 @@ func ReadSecret(file string) (*Secret, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
-	text, err = config.NormalizeFileText(text)
-	if err != nil {
-		return nil, fmt.Errorf("%q: %w", file, err)
-	}
+	text = config.NormalizeFileText(text)
 	s, err := ParseSecret(text)
 	if err != nil {
 		return nil, fmt.Errorf("%q: %w", file, err)

@@ -477,7 +477,7 @@ func showConfig(ctx context.Context, e *commandInvocation) error {
 			if f.Hidden {
 				writePrefixedLines(w, "", fmt.Sprintf("# file %s: %d bytes, not shown", f.Name, f.Bytes))
 			} else {
-				writePrefixedLines(w, "", fmt.Sprintf("# configuration file %s:\n%s", f.Name, strings.TrimPrefix(f.Text, "\ufeff")))
+				writePrefixedLines(w, "", fmt.Sprintf("# configuration file %s:\n%s", f.Name, f.Text))
 			}
 		}
 	})

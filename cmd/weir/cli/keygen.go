@@ -102,12 +102,12 @@ func (k keyKind) checkFile(file string) error {
 		return fmt.Errorf("open() %q failed (%w)", file, err)
 	}
 	if len(text) != sticky.KeySize { // a sticky key may be raw bytes
-		text, err = config.NormalizeFileText(text)
+		text = config.NormalizeFileText(text)
 	}
 	other := stickyKeyKind
-	if err == nil && k == clusterSecretKind {
+	if k == clusterSecretKind {
 		_, err = transport.ParseSecret(text)
-	} else if err == nil {
+	} else {
 		other = clusterSecretKind
 		_, err = sticky.ParseKey(text)
 	}

@@ -88,7 +88,7 @@ func TestRemoteOptions(t *testing.T) {
 		{"weir status --server URL --token-file=", "cannot read the token file", 2},
 		{"weir status --server URL --pin SECRET", "invalid pin", 2},
 		{"weir status --server URL --pin=", "the pin is empty", 2},
-		{"weir status --server URL --ca-file token", "it has no certificate", 2},
+		{"weir status --server URL --ca-file token", "it has no PEM certificate", 2},
 		{"weir cluster leave --server URL,URL/api", "only one server", 2},
 	} {
 		t.Run(test.line, func(t *testing.T) {

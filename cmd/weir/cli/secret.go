@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unicode/utf16"
 
 	"golang.org/x/term"
 
@@ -146,39 +143,9 @@ func (p *Program) readSecretValue(name, path string) (string, error) {
 	return decodeSecretValue(data), err
 }
 
-// decodeSecretValue returns the text of a file in UTF-8 or UTF-16, without a byte-order mark and one final line ending.
+// decodeSecretValue returns the text of a file without one final line ending.
 func decodeSecretValue(data []byte) string {
-	text := string(data)
-	if order := utf16ByteOrder(data); order != nil {
-		units := make([]uint16, len(data)/2)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i:])
-		}
-		text = string(utf16.Decode(units))
-	}
-	text = strings.TrimPrefix(text, "\ufeff")
-	return strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r")
-}
-
-// utf16ByteOrder returns the byte order of data in UTF-16, or nil for other data. Without a byte-order mark, every second byte must
-// be zero, so that a random key is not taken for text.
-func utf16ByteOrder(data []byte) binary.ByteOrder {
-	if len(data) == 0 || len(data)%2 != 0 {
-		return nil
-	}
-	var zeros [2]int
-	for i, c := range data {
-		if c == 0 {
-			zeros[i%2]++
-		}
-	}
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")), zeros[1] == len(data)/2:
-		return binary.LittleEndian
-	case bytes.HasPrefix(data, []byte("\xfe\xff")), zeros[0] == len(data)/2:
-		return binary.BigEndian
-	}
-	return nil
+	return strings.TrimSuffix(strings.TrimSuffix(string(config.DecodeText(data)), "\n"), "\r")
 }
 
 // maxTerminalLineLen is the length at which Linux cuts off a line of terminal input.

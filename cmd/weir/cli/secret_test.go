@@ -20,8 +20,6 @@ func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
 		"päss\n\n":       "päss\n",
 		"\xff\xfep\x00\xe4\x00\xac\x20\r\x00\n\x00": "pä€",
 		"\xfe\xff\x00p\x00\xe4\x20\xac\x00\n":       "pä€",
-		"p\x00w\x00":                                "pw",
-		"\x00p\x00w":                                "pw",
 		"p\x00\x93\x41":                             "p\x00\x93\x41",
 	} {
 		if got := decodeSecretValue([]byte(file)); got != want {
@@ -33,7 +31,7 @@ func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
 func TestLongSecretFileIsRefusedNotCutOff(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "value")
-	if err := os.WriteFile(path, []byte(strings.Repeat("x\x00", 10*rollout.MaxSecretBytes)), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte("\xff\xfe"+strings.Repeat("x\x00", 10*rollout.MaxSecretBytes)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	value, err := new(Program).readSecretValue("key", path)

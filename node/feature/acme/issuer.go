@@ -191,10 +191,7 @@ func readSecretText(source string, files *tlsconfig.FileLoader) ([]byte, error) 
 
 // parseSecret decodes a secret in standard or URL-safe base64, with or without padding.
 func parseSecret(text []byte) ([]byte, error) {
-	text, err := config.NormalizeFileText(text)
-	if err != nil {
-		return nil, err
-	}
+	text = config.NormalizeFileText(text)
 	secret, err := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(string(ascii.TrimSpace(text))))
 	if err != nil || len(secret) == 0 {
 		return nil, errors.New("the secret must consist of a base64-encoded key and nothing else")

@@ -36,7 +36,7 @@ func loadConfig(issuer string, files map[string]string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return NewConfigOn(host.Host{}, cfg, read)
+	return NewConfig(host.Host{}, cfg, read)
 }
 
 func newTestManager(t *testing.T, issuer string, cluster Cluster) *Manager {
@@ -60,10 +60,9 @@ func mustWrite(t *testing.T, s *store.Store, writes ...store.Write) {
 
 func TestIssuerFileErrors(t *testing.T) {
 	t.Parallel()
-	files := map[string]string{"/text": "key = 1", "/empty": "\n", "/utf16": "\xff\xfea\x00"}
+	files := map[string]string{"/text": "key = 1", "/empty": "\n"}
 	for issuer, want := range map[string]string{
-		"external_account_key id /text;":  `"external_account_key": the secret must consist of a base64-encoded key and nothing else`,
-		"external_account_key id /utf16;": "UTF-16",
+		"external_account_key id /text;": `"external_account_key": the secret must consist of a base64-encoded key and nothing else`,
 		"dns_update a key=k secret=/empty;": `read the TSIG secret of "dns_update": ` +
 			`the secret must consist of a base64-encoded key and nothing else`,
 		"external_account_key id U0VDUkVUU0VDUkVUU0VDUkVU;": "/(hidden)",

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/task"
 )
@@ -47,7 +48,7 @@ func jsonLine(v any) []byte {
 
 // decodeRecords parses the contents of a journal. It fails only for a newer format.
 func decodeRecords(text []byte) (list []*record, err error) {
-	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\ufeff"))) {
+	for line := range bytes.Lines(config.DecodeText(text)) {
 		if number, isHeader := bytes.CutPrefix(line, []byte(journalHeader)); isHeader {
 			if version, _ := strconv.Atoi(string(bytes.TrimSpace(number))); version > formatVersion {
 				return nil, &durable.NewerFormatError{Version: version, MaxVersion: formatVersion}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/store"
@@ -68,7 +69,7 @@ func Decode(file []byte) (*Backup, error) {
 	if bytes.HasPrefix(file, []byte{0x1f, 0x8b}) {
 		return nil, errors.New("not a weir backup: the file is compressed with gzip; unpack it first")
 	}
-	file = bytes.TrimPrefix(file, []byte("\ufeff"))
+	file = config.DecodeText(file)
 	if bytes.Contains(file, []byte("\r\n")) {
 		file = bytes.ReplaceAll(file, []byte("\r\n"), []byte("\n"))
 	}

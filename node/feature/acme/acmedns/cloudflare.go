@@ -36,10 +36,7 @@ func (e Env) NewCloudflare(conf *config.DNSProvider, tokenFile []byte, transport
 }
 
 func parseToken(text []byte) (string, error) {
-	text, err := config.NormalizeFileText(text)
-	if err != nil {
-		return "", err
-	}
+	text = config.NormalizeFileText(text)
 	token := ascii.TrimSpace(text)
 	if len(token) == 0 || bytes.ContainsFunc(token, func(c rune) bool { return c <= ' ' || c > '~' || c == '"' || c == '=' }) {
 		return "", errors.New("the file must consist of a Cloudflare API token and nothing else")
