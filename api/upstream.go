@@ -82,7 +82,7 @@ func (c *apiCall) upstreamObjectOf(u *lb.UpstreamStatus) upstreamObject {
 	if n := u.Config.Queue.Length; n > 0 {
 		out.Queue = &queueObject{Size: u.QueuedRequests, MaxSize: n, Overflows: u.Pool.QueueOverflows}
 	}
-	checks := servers.HealthCheckCounts(c.Balancer, u.Config.Key())
+	checks := servers.CheckCountsByAddr(c.Balancer.HealthCheckStatus(u.Config.Key()))
 	now := time.Now()
 	clock := wire.Now()
 	timestamp := func(t int64) string { return admin.FormatTime(now.Add(time.Duration(t - clock))) }

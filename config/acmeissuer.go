@@ -57,15 +57,6 @@ type ACMEIssuer struct {
 	dns01ForWildcardsOnly bool // use DNS-01 only for wildcards, because other names may not be delegated to the cluster's DNS server
 }
 
-// Files returns the paths of the key, secret and CA files in the acme_issuer block.
-func (is *ACMEIssuer) Files() []string {
-	files := []string{is.AccountKeyFile, is.ExternalKey, is.TrustedCertificate}
-	if is.DNSProvider != nil {
-		files = append(files, is.DNSProvider.Secret)
-	}
-	return slices.DeleteFunc(files, func(name string) bool { return name == "" || strings.HasPrefix(name, "data:") })
-}
-
 // ChallengesFor returns the issuer's challenge types that can validate a name, in order of preference.
 func (is *ACMEIssuer) ChallengesFor(name string) []string {
 	_, notIP := netip.ParseAddr(name)

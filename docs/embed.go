@@ -3,7 +3,7 @@ package docs
 
 import "embed"
 
-// Pages holds the Markdown files of this directory, and the list of former pages and sections.
+// Pages holds the Markdown files of this directory.
 //
 //go:embed README.md guides/*.md reference/*.md reference/directives/*.md internals/*.md
 var Pages embed.FS

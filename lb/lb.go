@@ -58,7 +58,7 @@ func New(o Options) (*Balancer, error) {
 		ReportError:   b.logSocketError,
 	})
 	var err error
-	b.rsaSigningCPUSlots, err = yield.NewOn(o.Host)
+	b.rsaSigningCPUSlots, err = yield.New(o.Host)
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func (a *acmeClient) respondToChallenge(token []byte) []byte {
 
 // prepare loads the files named by cfg's ACME issuers. Call activate once the balancer is serving with cfg.
 func (a *acmeClient) prepare(cfg *config.Config) (activate func(), err error) {
-	conf, err := acme.NewConfigOn(a.host, cfg, a.readFile)
+	conf, err := acme.NewConfig(a.host, cfg, a.readFile)
 	return func() {
 		if a.manager != nil {
 			a.manager.SetConfig(conf)

@@ -85,11 +85,11 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 	}
 	logger.warnOfAccessProblems(account, cfg)
 	if cfg.Cluster != nil {
-		for _, problem := range append(vip.CheckVirtualIPsOn(o.Host, cfg.Cluster.Addresses), cluster.GatewayWarningsOn(o.Host, cfg.Cluster)...) {
+		for _, problem := range append(vip.CheckVirtualIPs(o.Host, cfg.Cluster.Addresses), cluster.GatewayWarnings(o.Host, cfg.Cluster)...) {
 			logger.logf(errorlog.Warn, "%s", problem)
 		}
 	}
-	for _, problem := range vip.CheckLoopbackOn(o.Host, cfg.LoopbackAddrs()) {
+	for _, problem := range vip.CheckLoopback(o.Host, cfg.LoopbackAddrs()) {
 		logger.logf(errorlog.Warn, "%s", problem)
 	}
 	if err := bgp.CheckPasswords(cfg.BGP); err != nil {

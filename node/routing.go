@@ -24,7 +24,7 @@ func (n *Node) setUpRouting() error {
 	if !ok || len(addrs) == 0 {
 		return nil
 	}
-	renew, err := n.privsep.LoopbackRenewerWithLog(n.opts.Host, addrs, func(notices []string) {
+	renew, err := n.privsep.LoopbackRenewer(n.opts.Host, addrs, func(notices []string) {
 		for _, text := range notices {
 			n.logger.errorLogger().Logf(errorlog.Notice, 0, "loopback addresses: %s", text)
 		}
@@ -51,7 +51,7 @@ func (n *Node) setUpRouting() error {
 
 // openVIPHolder returns the object that adds and removes this node's virtual IPs.
 func (n *Node) openVIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
-	return n.privsep.VIPHolderOn(n.opts.Host, list)
+	return n.privsep.VIPHolder(n.opts.Host, list)
 }
 
 // routeNotReadyReason returns why the node must not announce its addresses, or "".

@@ -192,7 +192,7 @@ func (n *Node) openClusterResources() (err error) {
 	if err := n.prepareIngressReplica(); err != nil {
 		return err
 	}
-	n.clusterResources, err = cluster.OpenStartupResourcesOn(n.opts.Host, n.cfg, n.account.FileOwner(), n.account.RetryAsUser)
+	n.clusterResources, err = cluster.OpenStartupResources(n.opts.Host, n.cfg, n.account.FileOwner(), n.account.RetryAsUser)
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func TestCommandsWorkAcrossVersions(t *testing.T) {
 		return // only TestOutputIsUnchanged records
 	}
 	current := currentBinary(t)
-	old := testbuild.Commit(t, testbuild.LastRelease)
+	old := testbuild.LastReleaseWeir(t)
 	t.Run("old server", func(t *testing.T) { runScripts(t, "testdata/*.txt", binaries{server: old, commands: current}) })
 	t.Run("old commands", func(t *testing.T) { runScripts(t, "testdata/*.txt", binaries{server: current, commands: old}) })
 }

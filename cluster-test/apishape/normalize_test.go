@@ -100,7 +100,9 @@ var textReplacements = []replacement{
 	replace(`^(X-Weir-.*Index|id): \d+$`, "$1: <number>"),
 	replace(`^Etag: "[^"]*\d[^"]*"$`, `Etag: "<tag>"`),
 	replace(`\b(change|index|pid|process) \d+`, "$1 <number>"),
-	replace(`(unsupported control protocol version in "[^"]*").*`, "$1"), // the versions may change
+	replace(`(unsupported control protocol version in "[^"]*").*`, "$1"),           // the versions may change
+	replace(`(\(no -----BEGIN line\)); convert DER or PKCS#12 with openssl`, "$1"), // COMPAT(0.3.0): it lacks this hint
+	replace(`\bFailover(BGPStatus|HookStatus|VirtualIP)$`, "Monitor$1"),            // COMPAT(0.3.0): its names of three OpenAPI schemas
 }
 
 func (e *environment) normalizeText(text string) string {

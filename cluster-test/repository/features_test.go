@@ -15,19 +15,13 @@ import (
 // those types, and only its constructor may take them from admin.Env.
 func TestFeaturesUseSmallInterfaces(t *testing.T) {
 	t.Parallel()
-	// Each of these files has one released declaration that names lb.Balancer.
-	released := []string{"node/feature/outlier/detector.go", "node/feature/release/controller.go", "node/feature/servers/status.go"}
 	h := loadRepository(t)
 	for _, s := range h.files {
 		isFeature := isFeaturePackage(s.dir) || s.dir == "node/monitor"
 		if s.test || !isFeature {
 			continue
 		}
-		uses := wholeComponentUses(s.ast)
-		if len(uses) == 1 && slices.Contains(released, s.path) {
-			continue
-		}
-		for _, use := range uses {
+		for _, use := range wholeComponentUses(s.ast) {
 			t.Errorf("%s:%d: %s gives the feature every method; see \"Add a feature\" in CONTRIBUTING.md",
 				s.path, h.line(use), types.ExprString(use))
 		}

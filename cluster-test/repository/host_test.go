@@ -82,7 +82,6 @@ func hostExceptions() hostExceptionTable {
 			"node/ingress/options.go":      offline,
 			"node/preflight/subprocess.go": trial,
 			"node/privsep":                 privsep,
-			"node/upgrade":                 upgrade,
 		},
 	}
 }
@@ -129,8 +128,6 @@ func hostRuleSample(t *testing.T, dir, body string) repository {
 import ("crypto/tls"; "net"; "net/http"; "os"; "os/exec"; sys "os"; "github.com/miekg/dns")
 import ("` + module + `internal/hook"; "` + module + `internal/host")
 type Options struct { Name string; Host host.Host }
-// Deprecated: Use OpenOn.
-func Open() { OpenOn(host.Host{}) }
 `
 	h := repository{fset: token.NewFileSet()}
 	file, err := parser.ParseFile(h.fset, "p.go", header+"func f(command hook.Command) { "+body+" }", parser.ParseComments)
@@ -155,7 +152,7 @@ func TestHostRuleFindsBypasses(t *testing.T) {
 		},
 		runsProgram: {"exec.CommandContext(ctx, a)", "hook.Command{}.Run(ctx)", "command.Run(ctx)", "var c hook.Command; c.Run(ctx)"},
 		usesFiles:   {"os.ReadFile(a)", "use(os.Stat)", `sys.Remove("/data/a")`},
-		omitsHost:   {"use(host.Host{})", "var h host.Host", "use(Options{Name: a})", "Open()"},
+		omitsHost:   {"use(host.Host{})", "var h host.Host", "use(Options{Name: a})"},
 		"": {
 			"h.Dialer(net.Dialer{Timeout: 1})", "var l net.Listener", "use(&net.Resolver{Dial: h.Dial})", "var t *http.Transport",
 			"use(&http.Client{Transport: t})", "c := dns.Client{}; c.ExchangeWithConn(m, conn)", "h.RunHook(ctx, hook.Command{})",

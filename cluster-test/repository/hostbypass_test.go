@@ -24,9 +24,9 @@ var (
 )
 
 // findHostBypasses reports where the production code of a node reaches the machine without a host.Host. It knows only the types that
-// a file spells out. Deprecated functions may use the real machine, but then must not be called.
+// a file spells out.
 func findHostBypasses(h repository, report func(s sourceFile, line int, bypass hostBypass)) {
-	finder := bypassFinder{needsHost: map[string]bool{}, forwarders: map[string]bool{}}
+	finder := bypassFinder{needsHost: map[string]bool{}}
 	var files []*fileScope
 	for _, s := range h.files {
 		if isNodeCode(s) {
@@ -37,16 +37,7 @@ func findHostBypasses(h repository, report func(s sourceFile, line int, bypass h
 	}
 	for _, file := range files {
 		for _, d := range file.ast.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok && isDeprecated(f) {
-				finder.inspect(file, d, func(ast.Node, hostBypass) { finder.forwarders[file.nameOf(f.Name)] = f.Recv == nil })
-			}
-		}
-	}
-	for _, file := range files {
-		for _, d := range file.ast.Decls {
-			if f, ok := d.(*ast.FuncDecl); !ok || !isDeprecated(f) {
-				finder.inspect(file, d, func(n ast.Node, bypass hostBypass) { report(file.sourceFile, h.line(n), bypass) })
-			}
+			finder.inspect(file, d, func(n ast.Node, bypass hostBypass) { report(file.sourceFile, h.line(n), bypass) })
 		}
 	}
 }
@@ -56,12 +47,9 @@ func isNodeCode(s sourceFile) bool {
 	return !s.test && !strings.HasSuffix(s.dir, "test") && slices.Contains([]string{"api", "consensus", "discovery", "gossip", "lb", "node"}, top)
 }
 
-func isDeprecated(f *ast.FuncDecl) bool { return strings.Contains("\n"+f.Doc.Text(), "\nDeprecated: ") }
-
 // bypassFinder holds what findHostBypasses knows about all packages.
 type bypassFinder struct {
-	needsHost  map[string]bool // the structs whose literals must set the field Host
-	forwarders map[string]bool // the deprecated functions that use the real machine
+	needsHost map[string]bool // the structs whose literals must set the field Host
 }
 
 // addDeclarations records the structs through which a package receives its Host.
@@ -119,9 +107,6 @@ func (b bypassFinder) bypassOf(file *fileScope, n ast.Node) hostBypass {
 	case *ast.CallExpr:
 		if isNew(n) {
 			return b.bypassOfValue(file.nameOf(n.Args[0]), nil)
-		}
-		if b.forwarders[file.nameOf(n.Fun)] {
-			return omitsHost
 		}
 	}
 	return ""

@@ -61,12 +61,12 @@ func packageLayers() [][]string {
 		{"node/admin"},
 		{anyFeature},
 		{"node/internal/migration", "node/internal/steering", "node/monitor", "node/preflight"},
-		{"node/admin/compat", "node/configcheck", "node/internal/notify"},
+		{"node/configcheck", "node/internal/notify"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},
 		{"node"},
 		{"cmd/weir/cli"},
-		{"cmd/entrypoint", "cmd/package", "cmd/package/linux", "cmd/weir", "internal/manual/siteindex"},
+		{"cmd/entrypoint", "cmd/package", "cmd/weir", "internal/manual/siteindex"},
 	}
 }
 
@@ -89,11 +89,6 @@ func importAllowlists() map[string][]string {
 
 		"consensus/state": {"config", "internal/durable"},
 	}
-}
-
-// compatUsers lists the files through which version 1 of the admin interfaces is reached.
-func compatUsers() []string {
-	return []string{"api/compat.go", "cmd/weir/cli/output.go", "node/control/client.go", "node/control/server.go"}
 }
 
 // independentPackages lists groups of packages that must not import each other.
@@ -138,9 +133,6 @@ func checkImportLayers(t *testing.T, h repository) {
 			to, ours := strings.CutPrefix(path, module)
 			if !ours {
 				continue
-			}
-			if to == "node/admin/compat" && !slices.Contains(compatUsers(), s.path) {
-				t.Errorf("%s imports %s, which only the entry points of version 1 may use", s.path, to)
 			}
 			if reason := importViolation(s.dir, to, from, levels); reason != "" {
 				t.Errorf("%s imports %s: %s", s.path, to, reason)
@@ -235,7 +227,7 @@ func libraryUsers() map[string][]string {
 		"github.com/vishvananda/netlink":           {"node/vip", "node/internal/arptable", "node/internal/nft", "node/internal/steerer"},
 		"github.com/osrg/gobgp/v4/pkg/packet/bgp":  {"node/bgp"},
 		"github.com/mdlayher/ndp":                  {"node/vip"},
-		"golang.org/x/text":                        {"lb/variable"},
+		"golang.org/x/text":                        {"config", "internal/configtest", "lb/variable"},
 		"golang.org/x/term":                        {"cmd/weir/cli"},
 	}
 }

@@ -131,6 +131,7 @@ func TestRepositoryRules(t *testing.T) {
 		"no retired words":        checkNoRetiredWords,
 		"no init functions":       checkNoInitFunctions,
 		"no unfinished markers":   checkNoUnfinishedMarkers,
+		"no deprecated names":     checkNoDeprecatedNames,
 		"no module replacements":  checkNoModuleReplacements,
 		"top-level entries":       checkTopLevelEntries,
 		"file names in doc.go":    checkDocFileReferences,
@@ -346,6 +347,18 @@ func checkNoUnfinishedMarkers(t *testing.T, h repository) {
 			}
 			if m := marks.FindString(line); m != "" {
 				t.Errorf("%s:%d: %s is left over", s.path, i+1, m)
+			}
+		}
+	}
+}
+
+// checkNoDeprecatedNames rejects the paragraph by which Go marks a name as deprecated. weir's packages are no API, so a name is changed
+// together with its users.
+func checkNoDeprecatedNames(t *testing.T, h repository) {
+	for _, s := range h.files {
+		for _, group := range s.ast.Comments {
+			if strings.Contains("\n"+group.Text(), "\nDeprecated:") {
+				t.Errorf("%s:%d: delete the deprecated name, and change its users", s.path, h.line(group))
 			}
 		}
 	}

@@ -108,7 +108,7 @@ func TestBGPWithoutFilterIgnoresARPOnlyInItsSubnet(t *testing.T) {
 	for addr, want := range map[string]string{routedAddr: "0 2", "10.77.0.200": "3 2", "2001:db8::10": "0 0"} {
 		h := network.New(t, "10.77.0.0/24").Host("n1", "10.77.0.1")
 		err := h.InNamespace(func() error {
-			_, err := vip.RenewLoopbackOn(host.Host{}, []netip.Addr{netip.MustParseAddr(addr)})
+			_, err := vip.RenewLoopback(host.Host{}, []netip.Addr{netip.MustParseAddr(addr)})
 			return err
 		})
 		if got := mustRunScript(t, h, printARPSysctls); err != nil || got != want {

@@ -92,7 +92,7 @@ func TestClusterAllowList(t *testing.T) {
 		c.Start(upstreamOfNewBackend(c, "one"))
 		addAppServer(c, allowed[0], c.AddBackend("two").Addr)
 
-		caller, err := callWithoutJoining(c, allowed[0], statesync.RPCConfigFingerprint)
+		caller, err := callWithoutJoining(c, allowed[0], statesync.RPCPing)
 		if err == nil {
 			c.T.Error("the call succeeded, want an error")
 		}

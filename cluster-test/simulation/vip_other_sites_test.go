@@ -171,7 +171,7 @@ func TestUpgradedMachineWithOtherSitesTakesNoAddressWhenItJoins(t *testing.T) {
 	nodetest.Run(t, 1, func(c *nodetest.Cluster) {
 		first, joiner := prepareJoin(c, "shared_config {}", welcomeSite)
 		c.Must(os.Mkdir(joiner.Path("data"), 0o700))
-		identity, err := transport.OpenIdentityOn(host.Host{}, joiner.Path("data"), transport.FileOwner{UID: -1, GID: -1}, true)
+		identity, err := transport.OpenIdentity(host.Host{}, joiner.Path("data"), transport.FileOwner{UID: -1, GID: -1}, true)
 		c.Must(err)
 		c.Must(identity.Close())
 		markAsLastRunByOlderRelease(c, joiner)

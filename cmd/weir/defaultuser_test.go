@@ -18,9 +18,6 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// lastRootVersion is the last release that serves as root without a user directive.
-const lastRootVersion = "83c9eb89"
-
 // newRootInstance is newInstance for a test that needs root.
 func newRootInstance(t *testing.T) *instance {
 	t.Helper()
@@ -270,7 +267,7 @@ func TestUpgradeFromRoot(t *testing.T) {
 	t.Parallel()
 	s := &upgradeInstance{instance: newRootInstance(t)}
 	current := testbuild.Weir(t)
-	old := testbuild.Commit(t, lastRootVersion)
+	old := testbuild.LastReleaseWeir(t) // COMPAT(0.3.0): it is the last release that serves as root without a user directive
 	s.create("site/", 0o700, "")
 	s.create("state/", 0o777|os.ModeSticky, "")
 	s.writeStatefulSite("")

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/rolls"
@@ -69,7 +70,7 @@ func (o fakeNode) Status() monitor.Status {
 		},
 		Name: "shop", ID: strings.Repeat("c", 32), Role: "follower", Leader: &admin.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"},
 		Quorum: true, Voters: 3, Unreachable: []admin.NodeName{{ID: strings.Repeat("3", 32), Name: "lb3"}},
-		VirtualIPs: []monitor.VirtualIP{
+		VirtualIPs: []failover.VirtualIP{
 			{Address: "10.0.0.9", Nodes: []admin.NodeName{{ID: strings.Repeat("2", 32), Name: "lb2"}}}, {Address: "10.0.0.10"},
 		},
 		OutOfSync:   []string{"lb2: another cluster secret"},

@@ -44,7 +44,7 @@ func TestSamples(t *testing.T) {
 	t.Parallel()
 	s := NewSplit(Plan{})
 	for i := range 100 {
-		s.Counters(Canary).Record(i < 10, time.Duration(i)*time.Millisecond)
+		s.ClassCounters(Canary, []byte("GET"), []byte("/"), false).Record(i < 10, time.Duration(i)*time.Millisecond)
 	}
 	s.LoadClasses(s.Classes())
 	both := s.Samples()

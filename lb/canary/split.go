@@ -66,9 +66,6 @@ func (s *Split) SideForClientKey(key []byte) Side {
 	return Stable
 }
 
-// Counters returns the counters of the stable or the canary upstream for requests whose class is not known.
-func (s *Split) Counters(side Side) *Counters { return &s.classes.other.sides[side] }
-
 // Samples returns the counts of the stable and the canary upstream, indexed by Side.
 func (s *Split) Samples() (both [2]Sample) {
 	for _, c := range s.classes.all() {

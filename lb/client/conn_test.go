@@ -82,7 +82,7 @@ func TestAnyProtocol(t *testing.T) {
 
 func TestParked(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcherOn(host.Host{}, nil, func() {})
+	w, err := wire.NewIdleWatcher(host.Host{}, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

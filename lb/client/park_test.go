@@ -42,7 +42,7 @@ func (f resumeFunc) Resume() { f() }
 // Whatever unparks a connection, it resumes exactly once and sees the cause.
 func TestPark(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcherOn(host.Host{}, nil, func() {})
+	w, err := wire.NewIdleWatcher(host.Host{}, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestPark(t *testing.T) {
 // A woken connection is not parked.
 func TestParkWoken(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcherOn(host.Host{}, nil, func() {})
+	w, err := wire.NewIdleWatcher(host.Host{}, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -194,7 +194,7 @@ func (s *ConnSet) RelayPool() (pool *wire.RelayPool, err error) {
 		return nil, net.ErrClosed
 	}
 	if s.relayPool == nil {
-		s.relayPool, err = wire.NewRelayPoolOn(s.host, s.Tasks())
+		s.relayPool, err = wire.NewRelayPool(s.host, s.Tasks())
 	}
 	return s.relayPool, err
 }

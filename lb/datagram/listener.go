@@ -130,7 +130,7 @@ func (l *Listener) init(fd int) (err error) {
 	if err != nil {
 		return err
 	}
-	l.epoll, err = epoll.OpenOn(host.Host{})
+	l.epoll, err = epoll.Open(host.Host{})
 	if err != nil {
 		return err
 	}

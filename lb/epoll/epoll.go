@@ -36,15 +36,8 @@ type Instance struct {
 	eventBuf [BatchSize]Event // used only by the goroutine that calls Wait
 }
 
-// Open calls OpenOn for the real machine.
-//
-// Deprecated: Use OpenOn.
-func Open() (*Instance, error) {
-	return OpenOn(host.Host{})
-}
-
-// OpenOn creates an instance. It holds one descriptor until Close.
-func OpenOn(h host.Host) (*Instance, error) {
+// Open creates an instance. It holds one descriptor until Close.
+func Open(h host.Host) (*Instance, error) {
 	fd, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)

@@ -38,7 +38,7 @@ type waiter struct {
 
 func open(t *testing.T) *waiter {
 	t.Helper()
-	i, err := epoll.OpenOn(host.Host{})
+	i, err := epoll.Open(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,11 +74,11 @@ type Options struct {
 
 // New returns a Front that has no configuration until SetGeneration is called.
 func New(o Options) (*Front, error) {
-	watcher, err := wire.NewDisconnectWatcherOn(o.Host, o.Tasks)
+	watcher, err := wire.NewDisconnectWatcher(o.Host, o.Tasks)
 	if err != nil {
 		return nil, err
 	}
-	throttleWatcher, err := wire.NewDisconnectWatcherOn(o.Host, o.Tasks)
+	throttleWatcher, err := wire.NewDisconnectWatcher(o.Host, o.Tasks)
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close())
 	}
@@ -92,14 +92,14 @@ func New(o Options) (*Front, error) {
 		shedConns:                  o.ShedConns,
 		traceRefusal:               o.TraceRefusal,
 	}
-	f.http2YieldSlots, err = yield.NewOn(o.Host)
+	f.http2YieldSlots, err = yield.New(o.Host)
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close())
 	}
 	// The callback yields, so that when many idle connections become readable at once, responses to the first requests
 	// are relayed before more are read. Otherwise all would be in flight together, each with its own stack, buffers and
 	// upstream connection.
-	f.idleWatcher, err = wire.NewIdleWatcherOn(o.Host, o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() })
+	f.idleWatcher, err = wire.NewIdleWatcher(o.Host, o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() })
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close(), f.http2YieldSlots.Close())
 	}

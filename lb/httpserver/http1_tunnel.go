@@ -25,8 +25,8 @@ func (t *http1Tunnel) ReadLoop(handle func(p []byte) error, deadline func() (unt
 	return x.c.ReadLoop(handle, deadline)
 }
 
-// PrepareRelay implements request.PlaintextTunnel.
-func (t *http1Tunnel) PrepareRelay(relay *wire.Relay) bool {
+// prepareRelay gives relay the client's socket and adds it to a relay pool. It reports false if the data must pass through ReadLoop and Write.
+func (t *http1Tunnel) prepareRelay(relay *wire.Relay) bool {
 	x := t.x
 	pool, err := x.c.front.clients.RelayPool()
 	if err != nil {
@@ -52,7 +52,7 @@ func (t *http1Tunnel) Abort() { t.x.Abort() }
 
 // DeferToRelay implements request.RelayTunnel.
 func (t *http1Tunnel) DeferToRelay(relay *wire.Relay, onEnd func()) bool {
-	if !t.PrepareRelay(relay) {
+	if !t.prepareRelay(relay) {
 		return false
 	}
 	t.relay = relay

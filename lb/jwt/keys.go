@@ -81,11 +81,6 @@ func parseKey(raw []byte) (k webKey, err error) {
 // errNoMatchingKey is returned if no key verifies or decrypts a token.
 var errNoMatchingKey = errors.New("no key in the key set matches the token")
 
-// HasKey reports whether the set has a key with the given ID.
-func (k *KeySet) HasKey(id string) bool {
-	return slices.ContainsFunc(k.keys, func(key webKey) bool { return key.KeyID == id })
-}
-
 // Verify returns the token in text after decrypting it, checking its signature, or both, depending on kind.
 func (k *KeySet) Verify(text []byte, kind config.JWTType) (*Token, error) {
 	sum := sha256.Sum256(text)

@@ -44,7 +44,7 @@ type connAwaitingData struct {
 }
 
 func newFirstBytesWaiter(tasks *task.Supervisor, handle func(net.Conn, *Socket), numDeferred *atomic.Int64) (*firstBytesWaiter, error) {
-	instance, err := epoll.OpenOn(host.Host{})
+	instance, err := epoll.Open(host.Host{})
 	if err != nil {
 		return nil, err
 	}

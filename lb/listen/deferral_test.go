@@ -192,7 +192,7 @@ func TestDeferralCloseRacesWithData(t *testing.T) {
 	t.Parallel()
 	h := newTestDeferral(t, false)
 	client, c := acceptOne(t, newFDReaper(), anyPort())
-	instance, err := epoll.OpenOn(host.Host{})
+	instance, err := epoll.Open(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -194,15 +194,6 @@ type StreamTunnel interface {
 	ResetAtEnd()
 }
 
-// A PlaintextTunnel is a Tunnel whose client socket can be handed directly to a wire.Relay.
-//
-// Deprecated: Use RelayTunnel.
-type PlaintextTunnel interface {
-	// PrepareRelay sets relay.Client to the client's socket and adds relay to a relay pool, which then does the
-	// copying. It reports false if the data must pass through ReadLoop and Write instead.
-	PrepareRelay(relay *wire.Relay) bool
-}
-
 // A RelayTunnel is a Tunnel that a wire.Relay can serve, so that it needs no goroutine.
 type RelayTunnel interface {
 	// DeferToRelay sets the client and OnDone of relay, and starts it once the handler has returned Done. The request stays

@@ -32,17 +32,10 @@ type IdleWatch struct {
 
 const idleTaskName = "idle connection watcher"
 
-// NewIdleWatcher calls NewIdleWatcherOn for the real machine.
-//
-// Deprecated: Use NewIdleWatcherOn.
-func NewIdleWatcher(tasks *task.Supervisor, yield func()) (*IdleWatcher, error) {
-	return NewIdleWatcherOn(host.Host{}, tasks, yield)
-}
-
-// NewIdleWatcherOn starts a watcher. It calls yield after each full batch of events, so that the caller can let other
+// NewIdleWatcher starts a watcher. It calls yield after each full batch of events, so that the caller can let other
 // network I/O run before the next batch.
-func NewIdleWatcherOn(h host.Host, tasks *task.Supervisor, yield func()) (*IdleWatcher, error) {
-	instance, err := epoll.OpenOn(h)
+func NewIdleWatcher(h host.Host, tasks *task.Supervisor, yield func()) (*IdleWatcher, error) {
+	instance, err := epoll.Open(h)
 	if err != nil {
 		return nil, err
 	}

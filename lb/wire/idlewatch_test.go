@@ -24,7 +24,7 @@ type idleSocket struct {
 }
 
 func newIdleSocket(t *testing.T) *idleSocket {
-	watcher, err := wire.NewIdleWatcherOn(host.Host{}, nil, func() {})
+	watcher, err := wire.NewIdleWatcher(host.Host{}, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

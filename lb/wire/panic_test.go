@@ -11,7 +11,7 @@ import (
 func TestDisconnectWatcherContinuesAfterCallbackPanics(t *testing.T) {
 	t.Parallel()
 	tasks := task.NewSupervisor(func(string) {})
-	w, err := wire.NewDisconnectWatcherOn(host.Host{}, tasks)
+	w, err := wire.NewDisconnectWatcher(host.Host{}, tasks)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func TestEachSeesFINWithoutCloseNotify(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Let the poller consume the events before Each begins to wait.
-		w, err := wire.NewDisconnectWatcherOn(host.Host{}, nil)
+		w, err := wire.NewDisconnectWatcher(host.Host{}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -34,18 +34,11 @@ type relayLoop struct {
 // relayTaskName identifies the event loops to the supervisor. A panic ends only the relay that caused it.
 const relayTaskName = "TCP relay"
 
-// NewRelayPool calls NewRelayPoolOn for the real machine.
-//
-// Deprecated: Use NewRelayPoolOn.
-func NewRelayPool(tasks *task.Supervisor) (*RelayPool, error) {
-	return NewRelayPoolOn(host.Host{}, tasks)
-}
-
-// NewRelayPoolOn starts GOMAXPROCS event loops. Close stops them.
-func NewRelayPoolOn(h host.Host, tasks *task.Supervisor) (*RelayPool, error) {
+// NewRelayPool starts GOMAXPROCS event loops. Close stops them.
+func NewRelayPool(h host.Host, tasks *task.Supervisor) (*RelayPool, error) {
 	r := &RelayPool{}
 	for range runtime.GOMAXPROCS(0) {
-		instance, err := epoll.OpenOn(h)
+		instance, err := epoll.Open(h)
 		if err != nil {
 			return nil, errors.Join(err, r.Close())
 		}

@@ -19,7 +19,7 @@ import (
 // newTestRelay returns an unstarted relay and the remote ends of its sockets.
 func newTestRelay(t *testing.T) (x *wire.Relay, client, server *net.TCPConn) {
 	t.Helper()
-	relays, err := wire.NewRelayPoolOn(host.Host{}, nil)
+	relays, err := wire.NewRelayPool(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -95,7 +95,7 @@ func expectEOF(t *testing.T, from io.Reader) {
 
 // startRelay starts x, and returns a function that waits for its end and returns its error.
 func startRelay(t *testing.T, x *wire.Relay, client, server *relayPeer) (wait func() error) {
-	pool, err := wire.NewRelayPoolOn(host.Host{}, nil)
+	pool, err := wire.NewRelayPool(host.Host{}, nil)
 	must(t, err)
 	t.Cleanup(func() { _ = pool.Close() })
 	done := make(chan struct{})

@@ -44,7 +44,7 @@ func (c retirableConn) CloseBatched() error { return c.Close() }
 // An already fetched event from an earlier watch on the same descriptor triggers no callback.
 func TestStaleEvent(t *testing.T) {
 	t.Parallel()
-	w, err := NewDisconnectWatcherOn(host.Host{}, nil)
+	w, err := NewDisconnectWatcher(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,16 +24,9 @@ type DisconnectWatcher struct {
 
 const disconnectTaskName = "disconnect watcher"
 
-// NewDisconnectWatcher calls NewDisconnectWatcherOn for the real machine.
-//
-// Deprecated: Use NewDisconnectWatcherOn.
-func NewDisconnectWatcher(tasks *task.Supervisor) (*DisconnectWatcher, error) {
-	return NewDisconnectWatcherOn(host.Host{}, tasks)
-}
-
-// NewDisconnectWatcherOn starts a watcher. Close stops it.
-func NewDisconnectWatcherOn(h host.Host, tasks *task.Supervisor) (*DisconnectWatcher, error) {
-	instance, err := epoll.OpenOn(h)
+// NewDisconnectWatcher starts a watcher. Close stops it.
+func NewDisconnectWatcher(h host.Host, tasks *task.Supervisor) (*DisconnectWatcher, error) {
+	instance, err := epoll.Open(h)
 	if err != nil {
 		return nil, err
 	}

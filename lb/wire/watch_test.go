@@ -11,7 +11,7 @@ import (
 // All nested watches are notified, and canceling an inner one keeps the outer one.
 func TestNestedWatches(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewDisconnectWatcherOn(host.Host{}, nil)
+	w, err := wire.NewDisconnectWatcher(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

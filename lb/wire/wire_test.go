@@ -413,7 +413,7 @@ func TestFirstReadSkipsPoller(t *testing.T) {
 
 func TestWatcher(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewDisconnectWatcherOn(host.Host{}, nil)
+	w, err := wire.NewDisconnectWatcher(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,15 +25,8 @@ type CPUSlots struct {
 	eventFDConn syscall.RawConn
 }
 
-// New calls NewOn for the real machine.
-//
-// Deprecated: Use NewOn.
-func New() (*CPUSlots, error) {
-	return NewOn(host.Host{})
-}
-
-// NewOn returns a CPUSlots with all slots free. The caller must close it.
-func NewOn(h host.Host) (*CPUSlots, error) {
+// New returns a CPUSlots with all slots free. The caller must close it.
+func New(h host.Host) (*CPUSlots, error) {
 	fd, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)

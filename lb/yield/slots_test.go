@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 const timeout = 30 * time.Second
@@ -11,7 +13,7 @@ const timeout = 30 * time.Second
 // There are GOMAXPROCS slots. A released slot can be acquired again, and nothing blocks after Close.
 func TestSlots(t *testing.T) {
 	t.Parallel()
-	turns, err := New()
+	turns, err := New(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

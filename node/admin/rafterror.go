@@ -89,7 +89,7 @@ func (env *Env) unreachableVoters(ctx context.Context, lost []state.NodeID) []st
 		return id == env.Cluster.SelfID() || slices.Contains(lost, id)
 	})
 	probes := cluster.QueryAll(others, func(id state.NodeID) ([]byte, error) {
-		return env.Cluster.Call(ctx, string(id), statesync.RPCConfigFingerprint, nil)
+		return env.Cluster.Call(ctx, string(id), statesync.RPCPing, nil)
 	})
 	out := slices.Clone(lost)
 	for i, probe := range probes {

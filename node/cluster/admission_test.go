@@ -77,7 +77,7 @@ func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret, o Option
 	if err := os.WriteFile(cfg.Cluster.Secret, secret.Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	resources, err := OpenStartupResourcesOn(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
+	resources, err := OpenStartupResources(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 // finds and admits other nodes, rotates the cluster secret, and runs the virtual IP agent and the DNS server that
 // direct clients to live nodes. A standalone node uses it too, with single-node Raft and nothing else.
 //
-// The order of calls is OpenStartupResourcesOn (before privileges are dropped), New, Handle for each RPC method, Open and
+// The order of calls is OpenStartupResources (before privileges are dropped), New, Handle for each RPC method, Open and
 // Close. A process that hands over to a new binary calls Close and ReportEmptyMemberList, and Reopen if the upgrade fails.
 //
 // The package does not know the balancer. It passes committed states and membership changes to an Observer, which

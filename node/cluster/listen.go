@@ -13,17 +13,12 @@ import (
 	"github.com/weir-lb/weir/node/vip"
 )
 
-// joinLookupTimeout bounds the DNS lookups of ListenAddrOn.
+// joinLookupTimeout bounds the DNS lookups of ListenAddr.
 const joinLookupTimeout = 5 * time.Second
 
-// ListenAddr calls ListenAddrOn for the real machine.
-//
-// Deprecated: Use ListenAddrOn.
-func ListenAddr(conf *config.Cluster) (netip.AddrPort, error) { return ListenAddrOn(host.Host{}, conf) }
-
-// ListenAddrOn returns the address at which other nodes reach this one: that of the listen directive, or else one of
+// ListenAddr returns the address at which other nodes reach this one: that of the listen directive, or else one of
 // the host's addresses, chosen by selectListenAddr.
-func ListenAddrOn(h host.Host, conf *config.Cluster) (netip.AddrPort, error) {
+func ListenAddr(h host.Host, conf *config.Cluster) (netip.AddrPort, error) {
 	if conf.Listen.IsValid() {
 		return conf.Listen, nil
 	}
@@ -79,7 +74,7 @@ func selectListenAddr(conf *config.Cluster, local []netip.Prefix, seeds []netip.
 
 // interfaceAddrs returns the addresses of the host's network interfaces, except those that weir has added.
 func interfaceAddrs(h host.Host) (list []netip.Prefix, err error) {
-	leased := vip.LeasedAddrsOn(h)
+	leased := vip.LeasedAddrs(h)
 	addrs, err := h.InterfaceAddrs()
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && !slices.Contains(leased, p.Addr()) {

@@ -28,16 +28,9 @@ type StartupResources struct {
 	bootstrap        bootstrapInfo
 }
 
-// OpenStartupResources calls OpenStartupResourcesOn for the real machine.
-//
-// Deprecated: Use OpenStartupResourcesOn.
-func OpenStartupResources(cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
-	return OpenStartupResourcesOn(host.Host{}, cfg, owner, retryAsUser)
-}
-
-// OpenStartupResourcesOn opens the data directory, node identity and cluster port that cfg names, for a process that will
+// OpenStartupResources opens the data directory, node identity and cluster port that cfg names, for a process that will
 // run as owner. retryAsUser must call its argument, and call it again as owner if permission is denied.
-func OpenStartupResourcesOn(h host.Host, cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
+func OpenStartupResources(h host.Host, cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
 	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster, host: h, hasSharedConfig: cfg.Shared != nil}
 	var err error
 	if r.DataDir == "" {
@@ -54,13 +47,13 @@ func OpenStartupResourcesOn(h host.Host, cfg *config.Config, owner transport.Fil
 		if err != nil {
 			return nil, cfg.RedactError(err)
 		}
-		conf.Listen, err = ListenAddrOn(h, &conf)
+		conf.Listen, err = ListenAddr(h, &conf)
 		if err != nil {
 			return nil, err
 		}
 	}
 	err = retryAsUser(func() (err error) {
-		r.Identity, err = transport.OpenIdentityOn(h, r.DataDir, owner, cfg.Cluster == nil)
+		r.Identity, err = transport.OpenIdentity(h, r.DataDir, owner, cfg.Cluster == nil)
 		return err
 	})
 	if err != nil {
@@ -127,7 +120,7 @@ func (r *StartupResources) addrFilter() func(netip.Addr) bool {
 	return r.ClusterConfig.Allows
 }
 
-// CheckStartupResources checks what OpenStartupResourcesOn needs, without side effects.
+// CheckStartupResources checks what OpenStartupResources needs, without side effects.
 func CheckStartupResources(cfg *config.Config) error {
 	if cfg.Cluster == nil {
 		return nil

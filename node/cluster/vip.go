@@ -29,7 +29,7 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 		}
 		return vip.EncodeClaims(list), nil
 	}
-	for _, warning := range GatewayWarningsOn(c.startupResources.host, conf) {
+	for _, warning := range GatewayWarnings(c.startupResources.host, conf) {
 		c.log.Logf(errorlog.Warn, 0, "%s", warning)
 	}
 	holder, err := c.opts.VIPHolder(conf.Addresses)
@@ -63,21 +63,14 @@ func (c *Cluster) SetSiteComparison(hasOtherSites func() bool) {
 // SetConnectionKeeper sets what keeps the connections of a virtual IP that moves. It must be called before Open.
 func (c *Cluster) SetConnectionKeeper(keeper vip.ConnectionKeeper) { c.connectionKeeper = keeper }
 
-// GatewayWarnings is GatewayWarningsOn for the real machine.
-//
-// Deprecated: Use GatewayWarningsOn.
-func GatewayWarnings(conf *config.Cluster) []string {
-	return GatewayWarningsOn(host.Host{}, conf)
-}
-
-// GatewayWarningsOn returns a warning for each virtual IP without a gateway, unless the cluster has only this node.
-func GatewayWarningsOn(h host.Host, conf *config.Cluster) (list []string) {
+// GatewayWarnings returns a warning for each virtual IP without a gateway, unless the cluster has only this node.
+func GatewayWarnings(h host.Host, conf *config.Cluster) (list []string) {
 	if conf.Expect <= 1 && joinsOnlyItself(h, conf) {
 		return nil
 	}
 	for i := range conf.Addresses {
 		v := &conf.Addresses[i]
-		if text := vip.GatewayWarningOn(h, v); text != "" {
+		if text := vip.GatewayWarning(h, v); text != "" {
 			list = append(list, fmt.Sprintf("virtual IP %s: %s in %s", v.Addr(), text, v.Pos))
 		}
 	}
@@ -93,7 +86,7 @@ func joinsOnlyItself(h host.Host, conf *config.Cluster) bool {
 	if err != nil {
 		return false
 	}
-	listen, err := ListenAddrOn(h, conf)
+	listen, err := ListenAddr(h, conf)
 	return err == nil && listen == netip.AddrPortFrom(addr, conf.Join[0].Port)
 }
 
@@ -241,7 +234,7 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 	for i := range c.Config().Addresses {
 		v := &c.Config().Addresses[i]
 		status := VIPStatus{Status: c.vipAgent.Load().Status(i), Address: v.Addr().String(), HasHook: v.Run != "", Holders: holdersOf(v.Addr(), nodes)}
-		noGateway := vip.GatewayWarningOn(c.startupResources.host, v)
+		noGateway := vip.GatewayWarning(c.startupResources.host, v)
 		status.HasGateway = noGateway == ""
 		switch {
 		case v.Cloud && size == 2:

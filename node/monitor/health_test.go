@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
 )
@@ -202,7 +203,7 @@ func TestTrackerRecordsEachChangeOnce(t *testing.T) {
 				Cluster: &ClusterStatus{
 					Quorum:     true,
 					Leader:     &leader,
-					VirtualIPs: []VirtualIP{{Address: "v", Nodes: []admin.NodeName{leader}}},
+					VirtualIPs: []failover.VirtualIP{{Address: "v", Nodes: []admin.NodeName{leader}}},
 				},
 			},
 			featureProblems: tt.problems,

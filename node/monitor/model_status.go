@@ -4,6 +4,7 @@ import (
 	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
@@ -41,7 +42,7 @@ type Status struct {
 	// DNSProblems lists problems resolving upstream server names, on any node.
 	DNSProblems []string `json:"dns_problems,omitempty"`
 	// BGP is nil if the node has no bgp block.
-	BGP *BGPStatus `json:"bgp,omitempty"`
+	BGP *failover.BGPStatus `json:"bgp,omitempty"`
 }
 
 // TrafficStatus counts client connections and requests since the node started.
@@ -79,7 +80,7 @@ type ClusterStatus struct {
 	// nodes. While they are members, the cluster rejects the changes that they cannot read.
 	Outdated []admin.NodeName `json:"outdated,omitempty"`
 	// VirtualIPs lists the virtual IPs in this node's configuration.
-	VirtualIPs []VirtualIP `json:"virtual_ips,omitempty"`
+	VirtualIPs []failover.VirtualIP `json:"virtual_ips,omitempty"`
 	// Sessions is nil if the nodes do not share learned sticky sessions.
 	Sessions *StickySessionStats `json:"sticky_sessions,omitempty"`
 	Gossip   GossipErrorCounts   `json:"gossip"`

@@ -26,7 +26,6 @@ import (
 	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -41,10 +40,6 @@ type Options struct {
 	Members  *members.Service
 	Certs    *certs.Service
 	Failover *failover.Service
-	// Speaker is used if Failover is nil.
-	//
-	// Deprecated: Set Failover.
-	Speaker *bgp.Speaker
 	// FirstStart means that the node has never run before, so no earlier traffic of it can be missing.
 	FirstStart bool
 }
@@ -86,9 +81,6 @@ type Service struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(o Options) *Service {
 	env := o.Env
-	if o.Failover == nil {
-		o.Failover = failover.New(env, o.Speaker)
-	}
 	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer, opts: o}
 	svc.observer.svc = svc
 	svc.observer.logged = problemLog{}

@@ -48,7 +48,7 @@ func (svc *Service) LocalStatus() Status {
 	}
 	out.NotReadyReason = svc.cluster.Readiness().Decision().Reason
 	out.Build = buildinfo.ID()
-	out.BGP = (*BGPStatus)(svc.opts.Failover.BGP())
+	out.BGP = svc.opts.Failover.BGP()
 	if conf == nil {
 		return out
 	}
@@ -67,7 +67,7 @@ func (svc *Service) LocalStatus() Status {
 		out.Cluster.ConfigDiffs = append(out.Cluster.ConfigDiffs, svc.cluster.NodeName(id)+": "+diff)
 	}
 	slices.Sort(out.Cluster.ConfigDiffs)
-	out.Cluster.VirtualIPs = svc.vipStatus()
+	out.Cluster.VirtualIPs = svc.opts.Failover.VirtualIPs()
 	if raftStatus.Leader != "" {
 		out.Cluster.Leader = &admin.NodeName{ID: string(raftStatus.Leader), Name: svc.cluster.NodeName(string(raftStatus.Leader))}
 	}

@@ -17,17 +17,6 @@ type configuredFile struct {
 	forWriting bool // the file is opened for writing, not reading
 }
 
-// BlockSettings holds the inherited settings of one block.
-type BlockSettings configblocks.BlockSettings
-
-// AllSettings returns the settings of every block. Blocks that share their settings may have one element.
-func AllSettings(cfg *config.Config) (list []BlockSettings) {
-	for _, s := range configblocks.AllSettings(cfg) {
-		list = append(list, BlockSettings(s))
-	}
-	return list
-}
-
 // TempPaths returns the directories for temporary files.
 func TempPaths(cfg *config.Config) []string {
 	var list []string

@@ -252,7 +252,7 @@ func TestPrivsepKeepsInitialVIPs(t *testing.T) {
 		if i == 0 {
 			list = cfg.Cluster.Addresses
 		}
-		m, err := k.VIPHolderOn(host.Host{}, list)
+		m, err := k.VIPHolder(host.Host{}, list)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,21 +15,10 @@ import (
 // For the addresses that the network routes to a node, the privileged process renews them on the loopback interface, and opens the
 // sockets of BGP, so that the serving process never sees their passwords. It reads nothing from those sockets.
 
-// LoopbackRenewer is LoopbackRenewerOn for the real machine.
-//
-// Deprecated: Use LoopbackRenewerOn.
-func (c *Client) LoopbackRenewer(addrs []netip.Addr) (vip.LoopbackRenewer, error) {
-	return c.LoopbackRenewerOn(host.Host{}, addrs)
-}
-
-// LoopbackRenewerOn returns the function that renews the addresses, which are the config.Config.LoopbackAddrs of the newest
+// LoopbackRenewer returns the function that renews the addresses, which are the config.Config.LoopbackAddrs of the newest
 // configuration. It delegates to the privileged process, if there is one and h is the real machine.
-func (c *Client) LoopbackRenewerOn(h host.Host, addrs []netip.Addr) (vip.LoopbackRenewer, error) {
-	return c.LoopbackRenewerWithLog(h, addrs, func([]string) {})
-}
-
-// LoopbackRenewerWithLog is like LoopbackRenewerOn, and passes the notices of each renewal to log.
-func (c *Client) LoopbackRenewerWithLog(h host.Host, addrs []netip.Addr, log func(notices []string)) (vip.LoopbackRenewer, error) {
+// It passes the notices of each renewal to log.
+func (c *Client) LoopbackRenewer(h host.Host, addrs []netip.Addr, log func(notices []string)) (vip.LoopbackRenewer, error) {
 	if c == nil || h.IsSimulated() {
 		manager := vip.NewLoopbackManager(h, addrs)
 		return func() ([]string, error) {
@@ -64,7 +53,7 @@ func (s *privilegedServer) openLoopbackConn(inv *privilegedResources) (*os.File,
 }
 
 // OpenBGPSocket starts a connection to the neighbor with an index in conf, which is the bgp block that the node has started with.
-// LoopbackRenewerOn must have been called.
+// LoopbackRenewer must have been called.
 func (c *Client) OpenBGPSocket(conf *config.BGP, neighbor int) (*os.File, error) {
 	if c == nil {
 		return bgp.OpenSocket(&conf.Neighbors[neighbor], config.ReadFile)

@@ -131,11 +131,6 @@ func (c *Client) StartUpgradeBinary(path string) (conn *os.File, kill func(), er
 	return conn, func() { _ = c.sendOp(opKillNewProcess, 0) }, err
 }
 
-// BeginRollbackWindow calls BeginUpgradeFrom without a PID.
-//
-// Deprecated: Use BeginUpgradeFrom.
-func (c *Client) BeginRollbackWindow() error { return c.BeginUpgradeFrom(0) }
-
 // BeginUpgradeFrom names the old process for SignalOldProcess. Until AdoptUnixSocketFiles, the privileged process then does not remove the
 // pid file and sockets, which the old process takes back if the upgrade is rolled back. Call it before LoadConfig.
 func (c *Client) BeginUpgradeFrom(oldPID int) error { return c.sendOp(opBeginRollbackWindow, oldPID) }

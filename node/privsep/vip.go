@@ -51,18 +51,11 @@ type vipResponse struct {
 	HasLocalClients bool                  `json:",omitempty"`
 }
 
-// VIPHolder is VIPHolderOn for the real machine.
-//
-// Deprecated: Use VIPHolderOn.
-func (c *Client) VIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
-	return c.VIPHolderOn(host.Host{}, list)
-}
-
-// VIPHolderOn returns the object that adds and removes the virtual IPs. It delegates to the privileged process, if there
+// VIPHolder returns the object that adds and removes the virtual IPs. It delegates to the privileged process, if there
 // is one and h is the real machine.
-func (c *Client) VIPHolderOn(h host.Host, list []config.VirtualIP) (vip.VIPHolder, error) {
+func (c *Client) VIPHolder(h host.Host, list []config.VirtualIP) (vip.VIPHolder, error) {
 	if c == nil || h.IsSimulated() {
-		return vip.NewVIPManagerOn(h, list), nil
+		return vip.NewVIPManager(h, list), nil
 	}
 	return c.openVIPClient(opOpenVIPConn)
 }
@@ -161,7 +154,7 @@ func (s *privilegedServer) openVIPConn(inv *privilegedResources) (*os.File, erro
 	if s.virtualIPs == nil {
 		s.virtualIPs = inv.virtualIPs
 	}
-	m := vip.NewVIPManagerOn(host.Host{}, s.virtualIPs)
+	m := vip.NewVIPManager(host.Host{}, s.virtualIPs)
 	return s.openSideConn(func(conn io.ReadWriter) {
 		defer m.Close()
 		serveVIPRequests(conn, func(req vipRequest) (resp vipResponse, err error) {

@@ -10,20 +10,15 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-func TestFeatureCallPrecedesDeprecatedOption(t *testing.T) {
+func TestFeatureCallIsServed(t *testing.T) {
 	t.Parallel()
-	p := New(Options{OnReplicaLoginRequest: func(_ context.Context, body []byte) ([]byte, error) { return body, nil }})
-	expect := func(want string) {
-		t.Helper()
-		w := httptest.NewRecorder()
-		p.mux.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/logins", strings.NewReader("1")))
-		if got := w.Body.String(); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-	expect("1\n")
+	p := New(Options{})
 	p.Handle(admin.NewReplicaCall("/logins", func(_ context.Context, n int) (int, error) { return n + 1, nil }))
-	expect("2\n")
+	w := httptest.NewRecorder()
+	p.mux.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/logins", strings.NewReader("1")))
+	if got := w.Body.String(); got != "2\n" {
+		t.Errorf("got %q, want 2", got)
+	}
 }
 
 func TestFeatureCannotReplaceBuiltInCall(t *testing.T) {

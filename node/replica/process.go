@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"io"
 	"log"
@@ -59,18 +58,6 @@ type Options struct {
 	// State returns the primary's current cluster state. ApplyState activates a state on a replica.
 	State      func() *state.State
 	ApplyState func(*state.State)
-	// OnReplicaPurge, if set, is called on the primary after each purge request that a replica has received.
-	//
-	// Deprecated: Use Replicator.Handle.
-	OnReplicaPurge func(zone string, key []byte)
-	// OnReplicaAuditRecord, if set, receives on the primary what a replica has passed to ForwardAuditRecord.
-	//
-	// Deprecated: Use Replicator.Handle.
-	OnReplicaAuditRecord func(json.RawMessage)
-	// OnReplicaLoginRequest serves on the primary what a replica has passed to ForwardLoginRequest.
-	//
-	// Deprecated: Use Replicator.Handle.
-	OnReplicaLoginRequest func(ctx context.Context, body []byte) ([]byte, error)
 }
 
 // Replicator replicates state between a node's processes after an upgrade: from the primary, which holds the cluster
@@ -131,7 +118,6 @@ func New(o Options) *Replicator {
 	mux.HandleFunc("POST "+adminPath, p.serveForwarded)
 	mux.HandleFunc("POST "+adminPathWithRoles, p.serveForwarded)
 	p.mux = mux
-	p.handleDeprecatedOptions()
 	// Discard the HTTP server's error log: the replica process reports broken connections itself.
 	p.replicationServer = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	return p

@@ -103,8 +103,8 @@ func PrepareJoin(ctx context.Context, o config.Options, t *Token, node NodeOptio
 // survey is what a node of the cluster reports before a join.
 type survey struct {
 	consensus.Membership
-	addr               string     // its node-to-node TCP address
-	nodeNames          []string   // empty if it is too old to report them
+	addr               string // its node-to-node TCP address
+	nodeNames          []string
 	sharedBlock        [][]string // see cluster.RPCSharedConfigBlock
 	sharedBlockUnknown bool       // it is a witness
 }

@@ -124,7 +124,7 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 	if cfg.Cluster != nil {
 		balancer.ClusterSync = f
 	}
-	resources, err := cluster.OpenStartupResourcesOn(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
+	resources, err := cluster.OpenStartupResources(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
 	check(err)
 	f.Balancer, err = lb.New(balancer)
 	check(err)

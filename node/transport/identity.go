@@ -77,20 +77,6 @@ func newRunID() uint64 {
 // FileOwner is the user and group ID to give a file. An ID of -1 keeps the process's own.
 type FileOwner struct{ UID, GID int }
 
-// OpenIdentity calls OpenIdentityOn for a cluster node on the real machine.
-//
-// Deprecated: Use OpenIdentityOn.
-func OpenIdentity(dir string, owner FileOwner) (*Identity, error) {
-	return OpenIdentityOn(host.Host{}, dir, owner, false)
-}
-
-// OpenStandaloneIdentity calls OpenIdentityOn for a standalone node on the real machine.
-//
-// Deprecated: Use OpenIdentityOn.
-func OpenStandaloneIdentity(dir string, owner FileOwner) (*Identity, error) {
-	return OpenIdentityOn(host.Host{}, dir, owner, true)
-}
-
 // ReadIdentity returns the identity in a data directory, without locking or changing it.
 func ReadIdentity(dir string) (*Identity, error) {
 	return readIdentity(host.Host{}, filepath.Join(dir, identityFile))
@@ -110,7 +96,7 @@ func RemoveIdentity(dir string, removeData func() error) error {
 	return errors.Join(err, lock.Close())
 }
 
-// OpenIdentityOn reads the identity in a data directory, or creates one if there is none. It increments the boot counter
+// OpenIdentity reads the identity in a data directory, or creates one if there is none. It increments the boot counter
 // on disk before it returns, unless the disk cannot be written: see PersistBootCount. The directory is locked until Close,
 // so that two processes cannot run as one node. An unreadable file is an error and never yields a new identity.
 //
@@ -118,7 +104,7 @@ func RemoveIdentity(dir string, removeData func() error) error {
 // node starts.
 //
 // The files belong to owner, so that user can still use the directory if startup fails later.
-func OpenIdentityOn(h host.Host, dir string, owner FileOwner, standalone bool) (*Identity, error) {
+func OpenIdentity(h host.Host, dir string, owner FileOwner, standalone bool) (*Identity, error) {
 	lock, err := lockDir(h, dir, owner)
 	if err != nil {
 		return nil, err
@@ -154,7 +140,7 @@ func OpenIdentityOn(h host.Host, dir string, owner FileOwner, standalone bool) (
 // Reopen locks the data directory again after Close. It increments BootCount, because another process may have run as
 // this node in between.
 func (i *Identity) Reopen(dir string) error {
-	next, err := OpenIdentityOn(i.host, dir, FileOwner{-1, -1}, i.standalone)
+	next, err := OpenIdentity(i.host, dir, FileOwner{-1, -1}, i.standalone)
 	if err != nil {
 		return err
 	}

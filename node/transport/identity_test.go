@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/disktest"
 )
 
@@ -22,7 +23,7 @@ func TestIdentity(t *testing.T) {
 	dir := t.TempDir()
 	var first *Identity
 	for boot := uint64(1); boot <= 3; boot++ {
-		i, err := OpenIdentity(dir, currentOwner)
+		i, err := OpenIdentity(host.Host{}, dir, currentOwner, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +33,7 @@ func TestIdentity(t *testing.T) {
 		if i.ID != first.ID || !i.PrivateKey.Equal(first.PrivateKey) || i.BootCount != boot || (i.RunID == first.RunID) != (boot == 1) {
 			t.Errorf("%+v", i)
 		}
-		if _, err := OpenIdentity(dir, currentOwner); err == nil || !strings.Contains(err.Error(), "in use by another process") {
+		if _, err := OpenIdentity(host.Host{}, dir, currentOwner, false); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 			t.Error(err)
 		}
 		if err := i.Close(); err != nil {
@@ -51,12 +52,12 @@ func TestIdentityOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	var disk disktest.Disk
 	disk.Fail(syscall.ENOSPC)
-	if _, err := OpenIdentityOn(disk.Host(), dir, currentOwner, false); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := OpenIdentity(disk.Host(), dir, currentOwner, false); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a new node: %v", err)
 	}
 	for _, fault := range []error{nil, syscall.ENOSPC, syscall.ENOSPC} {
 		disk.Fail(fault)
-		i, err := OpenIdentityOn(disk.Host(), dir, currentOwner, false)
+		i, err := OpenIdentity(disk.Host(), dir, currentOwner, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +68,7 @@ func TestIdentityOnFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	i, err := OpenIdentityOn(disk.Host(), dir, currentOwner, false)
+	i, err := OpenIdentity(disk.Host(), dir, currentOwner, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func TestIdentityIgnoresPlantedLinks(t *testing.T) {
 	if err := os.Symlink(other, lock); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenIdentity(dir, currentOwner); !errors.Is(err, syscall.ELOOP) {
+	if _, err := OpenIdentity(host.Host{}, dir, currentOwner, false); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("a symlinked lock file: got %v, want ELOOP", err)
 	}
 }
@@ -106,11 +107,11 @@ func TestCorruptIdentity(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, identityFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenIdentity(dir, currentOwner); err == nil || !strings.Contains(err.Error(), "is corrupt") {
+		if _, err := OpenIdentity(host.Host{}, dir, currentOwner, false); err == nil || !strings.Contains(err.Error(), "is corrupt") {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	if _, err := OpenIdentity(filepath.Join(t.TempDir(), "none"), currentOwner); err == nil {
+	if _, err := OpenIdentity(host.Host{}, filepath.Join(t.TempDir(), "none"), currentOwner, false); err == nil {
 		t.Error("no error for a missing directory")
 	}
 }
@@ -126,7 +127,7 @@ func TestIdentityOfOtherVersions(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		i, err := OpenIdentity(dir, currentOwner)
+		i, err := OpenIdentity(host.Host{}, dir, currentOwner, false)
 		if newer != errors.Is(err, durable.ErrNewerFormat) || (!newer && (err != nil || i.BootCount != 4)) {
 			t.Errorf("%s: %+v, %v", text, i, err)
 		}

@@ -84,9 +84,6 @@ type InheritedResources struct {
 	VirtualIPs                []byte // the output of Node.WriteVirtualIPs
 	// FeatureStates holds the output of each admin.Handover, including those that this version lacks.
 	FeatureStates map[admin.HandoverKind][]byte
-
-	// Deprecated: Use FeatureStates.
-	StatsAndEventHistory, AuditLog []byte
 }
 
 // AcquireResources asks the old process to release the data directory and the other exclusive resources, and receives
@@ -126,8 +123,6 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 		}
 		return err
 	})
-	in.StatsAndEventHistory = in.FeatureStates[admin.HistoryHandoverKind]
-	in.AuditLog = in.FeatureStates[admin.AuditHandoverKind]
 	return in, err
 }
 

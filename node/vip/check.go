@@ -9,9 +9,9 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 )
 
-// CheckVirtualIPsOn returns one line for each currently detectable problem that would keep this machine from holding an address.
-func CheckVirtualIPsOn(h host.Host, list []config.VirtualIP) (problems []string) {
-	m := NewVIPManagerOn(h, list)
+// CheckVirtualIPs returns one line for each currently detectable problem that would keep this machine from holding an address.
+func CheckVirtualIPs(h host.Host, list []config.VirtualIP) (problems []string) {
+	m := NewVIPManager(h, list)
 	defer m.closeConns()
 	for i := range list {
 		v := &list[i]

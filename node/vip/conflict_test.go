@@ -35,7 +35,7 @@ func (d *drivenManager) state() (s VIPState) {
 
 // run calls Hold as often as an agent that competes for an address.
 func (d *drivenManager) run() {
-	m := NewVIPManagerOn(host.Simulated(d.simHost), d.addresses)
+	m := NewVIPManager(host.Simulated(d.simHost), d.addresses)
 	defer m.Close()
 	for {
 		next := time.After(acquireRetryInterval)
@@ -222,7 +222,7 @@ func TestOtherMachineKeepsItsAddressDespiteARPSuppression(t *testing.T) {
 		conn, _ := other.OpenProbeConn(netif.Interface{}, false)
 		other.AddOrRenew(netif.Interface{}, a, time.Minute)
 		conn.Announce(a, nil, netif.AsRequest)
-		m := NewVIPManagerOn(host.Simulated(s.hosts[0]), s.addresses)
+		m := NewVIPManager(host.Simulated(s.hosts[0]), s.addresses)
 		defer m.Close()
 		for range 100 {
 			if states, _ := m.Hold(1, InMajority); states[0].Why != "host "+other.nic.MAC()+" already uses this IP" {

@@ -121,8 +121,8 @@ func (m *VIPManager) selfContender(i int) vipContender {
 	return self
 }
 
-// GatewayWarningOn returns a warning if no gateway is known for virtual IP v, and otherwise "". It needs no privileges.
-func GatewayWarningOn(h host.Host, v *config.VirtualIP) string {
+// GatewayWarning returns a warning if no gateway is known for virtual IP v, and otherwise "". It needs no privileges.
+func GatewayWarning(h host.Host, v *config.VirtualIP) string {
 	kernel := KernelOf(h)
 	l, err := kernel.FindInterface(v.Interface, v.Prefix)
 	if v.Cloud || err != nil {

@@ -126,8 +126,8 @@ func TestWinnerIgnoresClaimOfHostThatYielded(t *testing.T) {
 			s := newSimNetwork(t, 2, 1)
 			s.bridged = true
 			s.hosts[0].partition = 1
-			loser := NewVIPManagerOn(host.Simulated(s.hosts[0]), s.addresses)
-			winner := NewVIPManagerOn(host.Simulated(s.hosts[1]), s.addresses)
+			loser := NewVIPManager(host.Simulated(s.hosts[0]), s.addresses)
+			winner := NewVIPManager(host.Simulated(s.hosts[1]), s.addresses)
 			defer loser.Close()
 			defer winner.Close()
 			hold := func(m *VIPManager, want VIPIndexSet, c Connectivity) VIPState {

@@ -21,12 +21,12 @@ func TestChecksUseTheSimulatedMachine(t *testing.T) {
 		h := host.Simulated(s.hosts[0])
 		s.addresses[0].Run = simHookPath
 		s.addresses[1].Prefix = netip.PrefixFrom(s.hosts[0].addr, 24)
-		if got := CheckVirtualIPsOn(h, s.addresses); len(got) != 1 || !strings.Contains(got[0], "configured statically") {
+		if got := CheckVirtualIPs(h, s.addresses); len(got) != 1 || !strings.Contains(got[0], "configured statically") {
 			t.Errorf("got %q, want only a problem with the machine's own address", got)
 		}
 		for _, noGateway := range []bool{false, true} {
 			s.noGateway = noGateway
-			if got := GatewayWarningOn(h, &s.addresses[0]); (got != "") != s.noGateway {
+			if got := GatewayWarning(h, &s.addresses[0]); (got != "") != s.noGateway {
 				t.Errorf("without a gateway: %t; warning: %q", s.noGateway, got)
 			}
 		}
@@ -39,11 +39,11 @@ func TestLoopbackAddressExpiresUnlessItIsStatic(t *testing.T) {
 		machine := newSimNetwork(t, 1, 0).hosts[0]
 		h := host.Simulated(machine)
 		addrs := []netip.Addr{netip.MustParseAddr("203.0.113.10"), machine.addr}
-		if _, err := RenewLoopbackOn(h, addrs); err != nil {
+		if _, err := RenewLoopback(h, addrs); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range [][]netip.Addr{addrs[:1], nil} {
-			if got := LeasedAddrsOn(h); !slices.Equal(got, want) || !slices.Equal(machine.nic.Addrs(), want) {
+			if got := LeasedAddrs(h); !slices.Equal(got, want) || !slices.Equal(machine.nic.Addrs(), want) {
 				t.Errorf("got %v, and the machine has %v; want %v", got, machine.nic.Addrs(), want)
 			}
 			time.Sleep(loopbackLease)
@@ -58,7 +58,7 @@ func TestSimulatedMachineNeverGetsTheRealKernel(t *testing.T) {
 		t.Fatalf("got %v, want %v", err, errNoInterfaces)
 	}
 	list := []config.VirtualIP{{Prefix: netip.MustParsePrefix("10.0.0.1/24")}}
-	if got := append(CheckVirtualIPsOn(h, list), CheckLoopbackOn(h, []netip.Addr{list[0].Addr()})...); len(got) != 2 {
+	if got := append(CheckVirtualIPs(h, list), CheckLoopback(h, []netip.Addr{list[0].Addr()})...); len(got) != 2 {
 		t.Errorf("got %q, want two problems", got)
 	}
 }
@@ -79,7 +79,7 @@ func TestClosedManagerLeavesNoGoroutineDespiteHungHooks(t *testing.T) {
 		s.provider = &simProvider{calls: map[*simHost]int{}}
 		s.addresses[0].Run = simHookPath
 		s.hosts[0].hookHangs = true
-		m := NewVIPManagerOn(host.Simulated(s.hosts[0]), s.addresses)
+		m := NewVIPManager(host.Simulated(s.hosts[0]), s.addresses)
 		go m.Hold(1, InMajority)
 		synctest.Wait()
 		m.Close()
@@ -92,9 +92,9 @@ func TestReleaseAfterPartitionSendsClientsToRemainingHolder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimNetwork(t, 2, 1)
-		remaining := NewVIPManagerOn(host.Simulated(s.hosts[0]), s.addresses)
+		remaining := NewVIPManager(host.Simulated(s.hosts[0]), s.addresses)
 		defer remaining.Close()
-		leaving := NewVIPManagerOn(host.Simulated(s.hosts[1]), s.addresses)
+		leaving := NewVIPManager(host.Simulated(s.hosts[1]), s.addresses)
 		defer leaving.Close()
 		remaining.Hold(1, InMajority)
 		s.setLinkDead(s.hosts[0], true)

@@ -40,8 +40,8 @@ func (m *LoopbackManager) Renew() (problems, notices []string, err error) {
 // Close removes the ARP filter, which otherwise expires. The addresses stay until their leases expire.
 func (m *LoopbackManager) Close() { m.arp.close() }
 
-// RenewLoopbackOn is a LoopbackRenewer without state. Unlike a LoopbackManager, it can hide the addresses from ARP only with sysctls.
-func RenewLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string, err error) {
+// RenewLoopback is a LoopbackRenewer without state. Unlike a LoopbackManager, it can hide the addresses from ARP only with sysctls.
+func RenewLoopback(h host.Host, addrs []netip.Addr) (problems []string, err error) {
 	return renewLoopback(h, addrs, func(hidden []netip.Addr) {
 		if layout, err := arptable.ReadLayout(hidden); err == nil && len(layout.Hidden) > 0 {
 			new(arpHider).setSysctls(layout)
@@ -75,8 +75,8 @@ func renewLoopback(h host.Host, addrs []netip.Addr, hideFromARP func([]netip.Add
 const reasonNoLoopbackPrivileges = `no permission to manage IP addresses; start weir as root, grant it CAP_NET_ADMIN, ` +
 	`or add the address to "lo" yourself`
 
-// CheckLoopbackOn returns one line for each address that RenewLoopbackOn could not add for lack of privileges.
-func CheckLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string) {
+// CheckLoopback returns one line for each address that RenewLoopback could not add for lack of privileges.
+func CheckLoopback(h host.Host, addrs []netip.Addr) (problems []string) {
 	kernel := KernelOf(h)
 	if len(addrs) == 0 || kernel.CanChangeAddrs() {
 		return nil
@@ -107,8 +107,8 @@ func (linuxKernel) AddToLoopback(a netip.Addr, lifetime time.Duration) error {
 	return netlink.AddrReplace(lo, addr)
 }
 
-// LeasedAddrsOn returns the addresses of this machine that a weir process has added.
-func LeasedAddrsOn(h host.Host) (list []netip.Addr) {
+// LeasedAddrs returns the addresses of this machine that a weir process has added.
+func LeasedAddrs(h host.Host) (list []netip.Addr) {
 	present, _ := KernelOf(h).Addresses() // on error, there are none
 	for a, status := range present {
 		if status != netif.AddedExternally {

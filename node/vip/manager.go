@@ -117,8 +117,8 @@ type localVIPState struct {
 
 func (h *localVIPState) isHeld() bool { return !h.acquiredAt.IsZero() }
 
-// NewVIPManagerOn returns a VIPManager for the configured virtual IPs. It changes nothing yet.
-func NewVIPManagerOn(h host.Host, list []config.VirtualIP) *VIPManager {
+// NewVIPManager returns a VIPManager for the configured virtual IPs. It changes nothing yet.
+func NewVIPManager(h host.Host, list []config.VirtualIP) *VIPManager {
 	return &VIPManager{
 		vips:        list,
 		kernel:      KernelOf(h),

@@ -22,7 +22,7 @@ func TestAddressOutlastsASlowRollback(t *testing.T) {
 			want := s.hosts[1-h.id]
 			if hasOldProcess {
 				want = h
-				if err := Retain(NewVIPManagerOn(host.Simulated(h), s.addresses), 15*time.Second, nil); err != nil {
+				if err := Retain(NewVIPManager(host.Simulated(h), s.addresses), 15*time.Second, nil); err != nil {
 					s.t.Fatal(err)
 				}
 			}

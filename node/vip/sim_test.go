@@ -152,7 +152,7 @@ func (s *simNetwork) start(h *simHost) { s.startWith(h, func(*Options) {}) }
 // startWith starts an agent with changed options.
 func (s *simNetwork) startWith(h *simHost, change func(*Options)) {
 	name := fmt.Sprint("node", h.id)
-	manager := NewVIPManagerOn(host.Simulated(h), s.addresses)
+	manager := NewVIPManager(host.Simulated(h), s.addresses)
 	o := Options{
 		VirtualIPs: s.addresses, SelfID: name, NodeName: name, Holder: manager, GetClusterView: h.view,
 		GossipVIPClaims: func(msg string) {
@@ -180,7 +180,7 @@ func (s *simNetwork) startWith(h *simHost, change func(*Options)) {
 	}
 	if s.provider != nil {
 		addrs := []netip.Addr{s.addresses[0].Addr()}
-		o.Loopback = StartLoopback(addrs, func() ([]string, error) { return RenewLoopbackOn(host.Simulated(h), addrs) }, nil)
+		o.Loopback = StartLoopback(addrs, func() ([]string, error) { return RenewLoopback(host.Simulated(h), addrs) }, nil)
 		s.t.Cleanup(func() { o.Loopback.Close() })
 	}
 	change(&o)

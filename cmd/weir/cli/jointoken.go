@@ -123,7 +123,7 @@ func (e *commandInvocation) joinSeeds(ctx context.Context, cfg *config.Config) (
 		if saved := cluster.SavedGossipAddrs(cfg.Data); len(saved) > 0 {
 			return saved, nil
 		}
-		own, err := cluster.ListenAddrOn(e.program.Host, cfg.Cluster)
+		own, err := cluster.ListenAddr(e.program.Host, cfg.Cluster)
 		return []string{own.String()}, err
 	}
 	for i := range nodes {

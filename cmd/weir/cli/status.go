@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/rolls"
 	"github.com/weir-lb/weir/node/feature/servers"
@@ -120,7 +121,7 @@ func (r *statusReport) write(w io.Writer) {
 }
 
 // bgpLines describes each of a node's BGP sessions. status may be nil.
-func bgpLines(status *monitor.BGPStatus) (lines []string) {
+func bgpLines(status *failover.BGPStatus) (lines []string) {
 	if status == nil {
 		return nil
 	}

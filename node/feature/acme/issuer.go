@@ -52,15 +52,8 @@ type issuer struct {
 	pausedUntil           time.Time // after repeated rate limiting, no issuance attempt with this CA starts before this time
 }
 
-// NewConfig calls NewConfigOn for the real machine.
-//
-// Deprecated: Use NewConfigOn.
-func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
-	return NewConfigOn(host.Host{}, cfg, readFile)
-}
-
-// NewConfigOn loads the files of the issuers that cfg uses, which are then reached through h. readFile may be nil for config.ReadFile.
-func NewConfigOn(h host.Host, cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
+// NewConfig loads the files of the issuers that cfg uses, which are then reached through h. readFile may be nil for config.ReadFile.
+func NewConfig(h host.Host, cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
 	c := &Config{host: h, source: cfg, readFile: readFile, issuers: map[*config.ACMEIssuer]*issuer{}}
 	files := c.newFileLoader()
 	for _, conf := range cfg.ACMEIssuers() {

@@ -63,7 +63,7 @@ func (n *testNode) loadConfig(settings, servers string) *Config {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	cfg, err := NewConfigOn(host.Host{}, source, nil)
+	cfg, err := NewConfig(host.Host{}, source, nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -63,11 +63,11 @@ func (svc *Service) Problems() []admin.Problem {
 	if conf := svc.cluster.Config(); conf != nil {
 		node = conf.Node
 	}
-	return ProblemsOf(node, svc.VirtualIPs(), svc.BGP())
+	return problemsOf(node, svc.VirtualIPs(), svc.BGP())
 }
 
-// ProblemsOf returns the problems in the status of a node, whose name is empty if it is standalone. routing may be nil.
-func ProblemsOf(node string, virtualIPs []VirtualIP, routing *BGPStatus) (list []admin.Problem) {
+// problemsOf returns the problems in the status of a node, whose name is empty if it is standalone. routing may be nil.
+func problemsOf(node string, virtualIPs []VirtualIP, routing *BGPStatus) (list []admin.Problem) {
 	subject := "node " + node
 	if node == "" {
 		node = admin.StandaloneNodeName

@@ -9,15 +9,15 @@ import (
 
 // VirtualIP is a virtual IP and the nodes that hold it: exactly one, except while it moves.
 type VirtualIP struct {
-	Address string
-	Nodes   []admin.NodeName
+	Address string           `json:"address"`
+	Nodes   []admin.NodeName `json:"nodes"`
 	// Problem is why this node cannot hold the address, and Warning a risk in this node's setup for it.
-	Problem string
-	Warning string
+	Problem string `json:"problem,omitempty"`
+	Warning string `json:"warning,omitempty"`
 	// NoStandby is set if no other ready node could take over the virtual IP from this one.
-	NoStandby bool
+	NoStandby bool `json:"no_standby,omitempty"`
 	// Hook is nil if the virtual IP has no "run=" program.
-	Hook *HookStatus
+	Hook *HookStatus `json:"hook,omitempty"`
 }
 
 // HookStatus describes the runs of a virtual IP's "run=" program on this node.

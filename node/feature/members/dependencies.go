@@ -21,7 +21,6 @@ type syncerAPI interface {
 	ComparableConfigHash(id, hash string) string
 	ConfigDiffs() map[string]string
 	ConfigHash() string
-	ConfigHashFor(id string) string
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.

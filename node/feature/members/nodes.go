@@ -66,7 +66,7 @@ func (svc *Service) LocalInfo() NodeInfo {
 // handleInfoRPC serves admin.RPCNodeInfo. The ConfigHash is in the form that the caller's version can compare.
 func (svc *Service) handleInfoRPC(ctx context.Context, _ string) (any, error) {
 	info := svc.LocalInfo()
-	info.ConfigHash = svc.syncer.ConfigHashFor(cluster.CallerID(ctx))
+	info.ConfigHash = svc.syncer.ConfigHash()
 	return info, nil
 }
 

@@ -20,7 +20,6 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -32,7 +31,7 @@ type Report map[config.UpstreamKey]attemptsByAddr
 // Options holds the dependencies of a Detector.
 type Options struct {
 	Store    *store.Store
-	Balancer *lb.Balancer
+	Balancer balancerAPI
 	Log      *errorlog.Logger
 	// CollectReports calls Detector.Report on every node that has the cluster's current state, and returns the results.
 	CollectReports func(context.Context) []Report

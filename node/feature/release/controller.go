@@ -27,7 +27,7 @@ import (
 // Options holds the dependencies of a Controller.
 type Options struct {
 	Store    *store.Store
-	Balancer *lb.Balancer
+	Balancer balancerAPI
 	Log      *errorlog.Logger
 	Audit    func(admin.Action) // may be nil
 	// CollectReports calls Controller.Report on every node that has the cluster's current state, and returns the results by node name.

@@ -280,7 +280,7 @@ func (svc *Service) localServerCounters(wanted url.Values) nodeServerCounters {
 		if !found {
 			continue
 		}
-		checks := checkCountsByAddr(svc.balancer.HealthCheckStatus(conf.Key()))
+		checks := CheckCountsByAddr(svc.balancer.HealthCheckStatus(conf.Key()))
 		out.Queued[conf.Key()] = u.QueuedRequests
 		for i := range u.Pool.Peers {
 			p := &u.Pool.Peers[i]

@@ -218,12 +218,8 @@ func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
 	return list
 }
 
-// HealthCheckCounts returns the health check counters of an upstream's peers, by address.
-func HealthCheckCounts(b *lb.Balancer, key config.UpstreamKey) map[string]health.CheckCounts {
-	return checkCountsByAddr(b.HealthCheckStatus(key))
-}
-
-func checkCountsByAddr(peers []health.PeerStatus) map[string]health.CheckCounts {
+// CheckCountsByAddr returns the health check counters of peers, by address.
+func CheckCountsByAddr(peers []health.PeerStatus) map[string]health.CheckCounts {
 	checks := map[string]health.CheckCounts{}
 	for _, p := range peers {
 		checks[p.Peer.Addr] = p.Counts
