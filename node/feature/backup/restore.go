@@ -269,7 +269,6 @@ func (r *restoreJob) importHistory(ctx context.Context) error {
 		// Skip an entry that the history already has, or that is too old to fit in it.
 		if !ok && (len(current) < consensus.MaxHistoryEntries || p.At > current[0].At) {
 			p.Undoes = cmp.Or(renumbered[p.Undoes], p.Undoes)
-			p.Configured = nil // older versions reject a command with an unknown field
 			command := state.Command{Change: &state.ImportHistory{Entry: p}}
 			if _, err := command.Encode(); err != nil {
 				r.warn("change %d of the backup was not added to the change history: %v", p.Index, err)
