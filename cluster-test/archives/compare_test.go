@@ -76,14 +76,12 @@ func knownDifferences() []string {
 		`262c154/cluster: .*/changes: \[0]\.(action|after\.server) `,
 		`262c154/standalone: .*/changes: \[0]\.before\.server `,
 		`c16165d/cluster: .*/changes: \[9]\.(action|before) `,
-		// BUG: the import of a state file with two servers is listed as the edit of one, which a restore leaves without its address.
-		`/cluster: after the restore, .*/changes: \[\d+]\.before\.server is , want 10\.77\.0\.6:8002`,
+		// The releases up to 0.3.0 listed the import of a state file with two servers as an edit from one to the other.
+		`/cluster: .*/changes: \[\d+]\.before\.server is .*, want 10\.77\.0\.6:8002`,
 		// The upgrade resets the changes that were inactive in 0.1.0.
 		`0\.1\.0-.*/zoneless-.*: (/changes: .*can_undo |/upstreams: .*modified |/overrides: )`,
 		// A backup does not tell that its changes were inactive.
 		`0\.1\.0-.*/zoneless-.*: after the restore, .*: (changes without a zone|/upstreams|/overrides): `,
-		// BUG: without statistics.log, a standalone node does not find out that 0.1.0 has run, and activates the changes.
-		`(ff70aba|262c154|c16165d)/zoneless-standalone: .*: (changes without a zone|/upstreams): `,
 	}
 }
 

@@ -22,7 +22,7 @@ func (svc *Service) recentChanges(limit int) []ServerChangeRecord {
 	for i := len(history) - 1; i >= 0 && len(list) < limit; i-- {
 		entry := &history[i]
 		undoable := s.UndoChange(entry) != nil
-		if entry.Action == "" {
+		if changesOneServer(entry) {
 			first, last := serverBeforeAndAfter(entry)
 			list = append(list, svc.describeChange(entry, first, last, lines, undoable))
 			continue
@@ -37,6 +37,11 @@ func (svc *Service) recentChanges(limit int) []ServerChangeRecord {
 		}
 	}
 	return list[:min(len(list), limit)]
+}
+
+// changesOneServer reports whether all records of an entry are about the same server, whose ID may have changed.
+func changesOneServer(entry *state.HistoryEntry) bool {
+	return entry.Action == "" && entry.Actor != state.StateFileActor
 }
 
 // serverBeforeAndAfter returns the entry's records for the server before and after the change. They are the same record

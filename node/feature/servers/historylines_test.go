@@ -92,6 +92,16 @@ func (h *stateFileHistory) String() string {
 	return strings.Join(changes, " ")
 }
 
+func TestImportOfTwoServersIsNoEditOfOne(t *testing.T) {
+	t.Parallel()
+	h := &stateFileHistory{t: t, state: &state.State{}}
+	h.load("server 10.0.0.1:80; server 10.0.0.2:80;")
+	h.importFile()
+	if entry := &h.entries[0]; len(entry.Servers) != 2 || changesOneServer(entry) {
+		t.Errorf("the import is listed as the change of one server: %+v", entry)
+	}
+}
+
 func TestHistoryOfRewrittenStateFile(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
