@@ -7,7 +7,6 @@ NFPM        ?= github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
 MD2MAN      ?= github.com/cpuguy83/go-md2man/v2@v2.0.7
 CYCLONEDX   ?= github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 FUZZTIME    ?= 10s
-SCENARIO    ?= $(STORY)
 
 # The go command starts the packages in this order, so those that take longest come first.
 PKG ?= ./cluster-test/e2e/... ./cmd/... ./cluster-test/... ./consensus ./node/feature/rollout ./node/statesync ./node/vip ./...
@@ -50,8 +49,8 @@ TIMED     := WEIR_SLOW_TESTS=1 WEIR_TIMED_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
 .PHONY: all help need-go build run animation site packages dist package-tools debian-root
-.PHONY: runtests test test-slow test-remaining test-smoke test-timed race race-fast race-processes fuzz test-scenarios test-matrix test-aging simulate planted-bugs test-docs soak h2spec h2spec-fetch
-.PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet check-format cover tidy clean cluster pages crash
+.PHONY: runtests test test-slow test-remaining test-smoke test-timed race race-fast race-processes fuzz test-scenarios test-matrix test-aging simulate planted-bugs test-docs record-archive soak h2spec h2spec-fetch
+.PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet check-format cover tidy clean
 
 all: build test
 
@@ -110,7 +109,7 @@ runtests: need-go # build the program that reports on go test
 	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o $(RUNTESTS) ./internal/testing/runtests
 
 # These packages of cluster-test have few or no fast tests, and take long to link. `make test` leaves them out unless PKG is set.
-SLOW_PKG := aging|animation|apiv1|bench|compare|e2e/ingress|machines|packaging|requestcost|scenarios|search
+SLOW_PKG := aging|animation|apishape|bench|compare|e2e/ingress|machines|packaging|requestcost|scenarios|search
 FAST_PKG = $(if $(filter file,$(origin PKG)),$$($(GO) list -e -find $(PKG) | grep -v -E '/cluster-test/($(SLOW_PKG))$$'),$(PKG))
 
 # Most tests wait for sockets and timers, so more of them run at once than there are CPUs.
@@ -118,7 +117,7 @@ test: runtests ## Run the fast tests. PKG=./lb/... selects packages and TESTFLAG
 	@$(GOTEST) -p 4 -parallel 8 $(TESTFLAGS) $(FAST_PKG)
 
 # Many slow tests run a cluster under traffic. More of them at once save no time on two CPUs, and starve the nodes until Raft times out.
-test-slow: runtests ## Run the fast and the slow tests. The slow ones use real time, other programs, old releases or packages.
+test-slow: runtests ## Run the fast and the slow tests. The slow ones use real time, other programs, the last release or packages.
 	@$(SLOW) $(GOTEST) -p 4 -parallel 3 $(TESTFLAGS) $(PKG)
 
 # CI runs this as root, after `make test` as an ordinary user. Nearly all of these tests keep processes busy, so fewer run at once.
@@ -133,7 +132,7 @@ test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one 
 	@$(TIMED) $(call GOTEST_OF,-tier Timed,$(PKG)) -count=1 -p 1 -parallel 4 $(TESTFLAGS)
 
 # `make race` does not compile the packages that only parse files or drive other programs.
-NO_RACE_PKG := config|config/reference|cluster-test/(aging|animation|apiv1|bench|compare|machines|matrix|packaging|planted|repository|search)
+NO_RACE_PKG := config|config/reference|cluster-test/(aging|animation|apishape|bench|compare|machines|matrix|packaging|planted|repository|search)
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
 # so packages that use fake time run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
@@ -204,6 +203,9 @@ planted-bugs: need-go ## Plant each bug of cluster-test/planted, and report whic
 
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 6 -run 'TestProduction|TestVagrant|TestAnsible'
+
+record-archive: runtests ## Record this version's stored data in cluster-test/archives/testdata, for a release. Needs iproute2, and root or user namespaces.
+	@$(SLOW) WEIR_RECORD_ARCHIVE=1 $(GOTEST_SELECTED) -run '^TestRecordArchive$$' ./cluster-test/archives
 
 .PHONY: machine-image test-machines vagrant-box
 MACHINE_IMAGE := /var/tmp/weir-machine-image
@@ -281,8 +283,3 @@ tidy: need-go ## Run go mod tidy in both modules.
 
 clean: ## Remove build output, the kept test binaries and the files of make run.
 	rm -rf bin run "$$($(GO) env GOCACHE)/weir-test-binaries"
-
-# Former names of targets.
-cluster: test-scenarios
-pages: test-docs
-crash: fuzz-config

@@ -31,7 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # tests build earlier releases
+          fetch-depth: 0 # tests build the last release
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2 # for the programs that Debian lacks
         with:
