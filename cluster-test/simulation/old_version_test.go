@@ -1,15 +1,17 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-const tooOldText = "is older than weir 0.3.0, so it cannot run beside this version, not even during an upgrade; stop all nodes"
+const tooOldText = "is older than weir 0.3.0, so it cannot run beside this version; stop it, install"
 
 func restartAs(n *nodetest.Node, version string) {
 	n.Quit()
@@ -41,8 +43,14 @@ func TestClusterRefusesNodeThatIsTooOld(t *testing.T) {
 		old.AwaitLog(tooOldText)
 		first.AwaitLog(`node "n3" ` + tooOldText)
 		awaitOpenPorts(c, first, second)
+		c.Await("the health problem", func() error {
+			if _, status := second.Run("status"); !strings.Contains(status, "node n3 runs a version before 0.3.0") {
+				return errors.New(status)
+			}
+			return nil
+		})
 
-		restartAs(first, "") // one such node keeps no other from starting
+		restartAs(first, "") // a refused node keeps no other from starting
 		awaitOpenPorts(c, first, second)
 
 		restartAs(old, "0.3.0")

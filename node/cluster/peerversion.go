@@ -35,7 +35,8 @@ func (c *Cluster) checkJoinerVersion(ctx context.Context, name, addr, version st
 	if !c.readiness.Facts().PortsListen || !c.IsTooOld(ctx, addr, version) {
 		return nil
 	}
-	err := buildinfo.TooOldError(fmt.Sprintf("node %q", name))
+	err := fmt.Errorf("node %q is older than weir %s, so it cannot run beside this version; stop it, install weir %s, and start it",
+		name, buildinfo.OldestPeer, c.Version())
 	if _, wasLogged := c.refusedNodes.LoadOrStore(name, true); !wasLogged {
 		c.log.Logf(errorlog.Error, 0, "cluster: %v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/runas"
@@ -124,7 +125,8 @@ func explainVersionMismatch(err error) error {
 		return admin.Errorf(code, "the running weir is too old for this command: it lacks version %s of the API; "+
 			"stop weir on all nodes, install this version, and start them", admin.Version)
 	case (code == admin.NotFound || code == admin.BadRequest) && unknownNameText.MatchString(err.Error()):
-		return admin.Errorf(code, "%v; if the running weir is older than this command, upgrade it first", err)
+		return admin.Errorf(code, "%v; if the running weir is older than this command, upgrade it first; "+
+			"if it is older than %s, stop all nodes, install, and start them", err, buildinfo.OldestPeer)
 	}
 	return err
 }

@@ -123,7 +123,7 @@ func TestClientExplainsWhatTheNodeLacks(t *testing.T) {
 	_, paramErr := servers.ListEndpoint.Call(t.Context(), c, admin.Params{"new": "1"})
 	fieldErr := c.Do(t.Context(), servers.AddEndpoint.Spec(), admin.Params{"upstream": "a"}, map[string]int{"new": 1}, new(admin.Result))
 	for _, err := range []error{routeErr, paramErr, fieldErr} {
-		if err == nil || !strings.HasSuffix(err.Error(), advice) {
+		if err == nil || !strings.Contains(err.Error(), advice) {
 			t.Errorf("got %v, want the advice to upgrade", err)
 		}
 	}

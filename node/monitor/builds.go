@@ -6,11 +6,27 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/node/admin"
 )
 
 // maxNodesPerBuild limits the names that the notice lists for each build.
 const maxNodesPerBuild = 10
+
+// tooOldProblems returns a problem for each node that runs although it is too old. It has not been refused if it started beside no node
+// that served.
+func tooOldProblems(reports []healthReport, nodes []string) (list []admin.Problem) {
+	for i, r := range reports {
+		if !buildinfo.IsTooOld(r.Version) {
+			continue
+		}
+		text := fmt.Sprintf("node %s runs a version before %s", nodes[i], buildinfo.OldestPeer)
+		p := problemKinds.New(KindNodeOutdated, nodes[i], text, "it cannot run beside the others")
+		p.Action = "stop it, install the version of the others, and start it"
+		list = append(list, p)
+	}
+	return list
+}
 
 // mixedBuildNotices returns a notice if the nodes run different builds. It is no problem, because an upgrade waits for a healthy
 // cluster after each node.

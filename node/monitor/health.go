@@ -51,6 +51,7 @@ func (svc *Service) Health(ctx context.Context) Health {
 	escalateRaftStopped(reports)
 	clusterWide := svc.observer.clockSkewProblems(began, time.Since(began), reports, coverage.Nodes)
 	clusterWide = append(clusterWide, replacedNodeNotices(svc.env.AllNodes())...)
+	clusterWide = append(clusterWide, tooOldProblems(reports, coverage.Nodes)...)
 	clusterWide = append(clusterWide, mixedBuildNotices(reports, coverage.Nodes)...)
 	for _, source := range admin.FeaturesOf[admin.NoticeSource](svc.env) {
 		clusterWide = append(clusterWide, source.ReplicatedNotices()...)

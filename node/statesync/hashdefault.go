@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/cluster"
@@ -57,18 +56,12 @@ func (f *Syncer) handleHashMapping(context.Context, transport.RemoteNode, []byte
 }
 
 // compareHashDefaults returns why this node would send keys to other servers than one of peers does, or "".
-func (f *Syncer) compareHashDefaults(peers []syncPeer) string {
+func (f *Syncer) compareHashDefaults(peers syncPeers) string {
 	u := f.upstreamWithDefaultHash()
 	if u == nil {
 		return ""
 	}
-	var addrs []string
-	for _, p := range peers {
-		if p.version == "" && !p.isTooOld && !f.cluster.IsWitnessNode(p.id) {
-			addrs = append(addrs, p.addr)
-		}
-	}
-	slices.Sort(addrs)
+	addrs := peers.addrs(func(p syncPeer) bool { return p.version == "" && !p.isTooOld && !f.cluster.IsWitnessNode(p.id) })
 	ask := func(ctx context.Context, addr string) ([]byte, error) {
 		return f.cluster.Link().Call(ctx, addr, cluster.RPCHashMapping, nil)
 	}

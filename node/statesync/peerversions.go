@@ -1,8 +1,11 @@
 package statesync
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
+	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/buildinfo"
 )
 
@@ -10,28 +13,44 @@ import (
 type syncPeer struct {
 	id, addr, version string
 	isTooOld          bool
+	hasServed         bool // it had open client ports
 }
 
-// tooOldPeers returns the sorted addresses of the nodes that cannot work together with this one.
-func (s *syncRoundSummary) tooOldPeers() (addrs []string) {
-	for _, p := range s.peers {
-		if p.isTooOld {
-			addrs = append(addrs, p.addr)
+// syncPeers holds what each node has said last during the startup of this one, by ID or else by address. A node stays in it while it is
+// silent, because it comes back with the same version after a pause or a partition.
+type syncPeers map[string]syncPeer
+
+// update records the responses of a round, and forgets the nodes that the cluster has removed.
+func (peers syncPeers) update(responses []syncPeer, s *state.State) {
+	for _, p := range responses {
+		key := cmp.Or(p.id, p.addr)
+		p.hasServed = p.hasServed || peers[key].hasServed
+		maps.DeleteFunc(peers, func(_ string, known syncPeer) bool { return known.addr == p.addr })
+		peers[key] = p
+	}
+	maps.DeleteFunc(peers, func(_ string, p syncPeer) bool {
+		n, _ := s.Node(state.NodeID(p.id))
+		return n.Removed
+	})
+}
+
+// addrs returns the sorted addresses of the nodes that match.
+func (peers syncPeers) addrs(match func(syncPeer) bool) (list []string) {
+	for _, p := range peers {
+		if match(p) {
+			list = append(list, p.addr)
 		}
 	}
-	slices.Sort(addrs)
-	return addrs
+	slices.Sort(list)
+	return list
 }
 
-func tooOldReason(addr string) string { return buildinfo.TooOldError("the node at " + addr).Error() }
-
-// reasonToLeaveClientsToOlderNodes returns why this starting node must not serve, or "". Where the nodes that are too old are fewer than the
-// others, those serve and refuse them instead. So one forgotten machine cannot keep a cluster from starting.
-func (s *syncRoundSummary) reasonToLeaveClientsToOlderNodes() string {
-	tooOld := s.tooOldPeers()
-	numOthers := 1 + len(s.peers) - len(tooOld)
-	if len(tooOld) < numOthers {
+// tooOldReason returns why this node must leave the clients to one that is too old to run beside it, or "". One that has never served is no
+// reason: the first node that serves refuses it.
+func (peers syncPeers) tooOldReason() string {
+	addrs := peers.addrs(func(p syncPeer) bool { return p.isTooOld && p.hasServed })
+	if len(addrs) == 0 {
 		return ""
 	}
-	return tooOldReason(tooOld[0])
+	return buildinfo.TooOldError("the node at " + addrs[0]).Error()
 }

@@ -3,24 +3,29 @@ package statesync
 import (
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/consensus/state"
 )
 
-func TestNodeWaitsUnlessTooOldNodesAreFewer(t *testing.T) {
+func TestNodeWaitsUntilServingNodeThatIsTooOldIsUpgraded(t *testing.T) {
 	t.Parallel()
-	old := syncPeer{addr: "old:7947", isTooOld: true}
-	for _, c := range []struct {
-		peers []syncPeer
-		waits bool
+	peers := syncPeers{}
+	for _, round := range []struct {
+		name      string
+		responses []syncPeer
+		waits     bool
 	}{
-		{peers: nil},
-		{peers: []syncPeer{{}, {}}},
-		{peers: []syncPeer{old}, waits: true},
-		{peers: []syncPeer{old, {}}},
-		{peers: []syncPeer{old, old, {}}, waits: true},
+		{"it does not serve", []syncPeer{{id: "a", addr: "old:1", isTooOld: true}, {id: "b", addr: "new:1", hasServed: true}}, false},
+		{"it serves", []syncPeer{{id: "a", addr: "old:1", isTooOld: true, hasServed: true}}, true},
+		{"it is silent", nil, true},
+		{"it restarts", []syncPeer{{id: "a", addr: "old:1", isTooOld: true}}, true},
+		{"it is upgraded, at a new address", []syncPeer{{id: "a", addr: "new:2"}}, false},
+		{"one without an ID serves", []syncPeer{{addr: "old:2", isTooOld: true, hasServed: true}}, true},
+		{"that one is upgraded", []syncPeer{{id: "c", addr: "old:2"}}, false},
 	} {
-		summary := syncRoundSummary{peers: c.peers}
-		if reason := summary.reasonToLeaveClientsToOlderNodes(); strings.Contains(reason, old.addr) != c.waits {
-			t.Errorf("%+v: got %q", c.peers, reason)
+		peers.update(round.responses, &state.State{})
+		if reason := peers.tooOldReason(); strings.Contains(reason, "the node at old:") != round.waits {
+			t.Errorf("%s: got %q", round.name, reason)
 		}
 	}
 }

@@ -111,9 +111,11 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 
 // syncAndOpenPorts repeats the startup sync until this node may serve. It calls markDone when the ports are open, or must stay closed for now.
 func (f *Syncer) syncAndOpenPorts(markDone func()) {
+	peers := syncPeers{}
 	for f.cluster.Context().Err() == nil {
 		summary, why := f.runSyncRound(syncTimeout)
-		why = cmp.Or(why, summary.reasonToLeaveClientsToOlderNodes())
+		peers.update(summary.peers, f.cluster.State())
+		why = cmp.Or(why, peers.tooOldReason())
 		if why == "" && f.cluster.AwaitsAdmission() {
 			why = f.awaitAdmission(markDone)
 			if why == "" {
@@ -125,7 +127,7 @@ func (f *Syncer) syncAndOpenPorts(markDone func()) {
 			if f.SharedConfigWaiter != nil && f.SharedConfigWaiter.AwaitVersion(f.cluster.Context(), markDone) {
 				continue // the configuration changed: sync again to get the sticky sessions of its new zones
 			}
-			why = f.compareHashDefaults(summary.peers)
+			why = f.compareHashDefaults(peers)
 		}
 		if why == "" {
 			f.finishStartupSync(summary, markDone)
@@ -190,10 +192,9 @@ func (f *Syncer) SyncBeforeTakeover() (rejection string) {
 		return rejection
 	}
 	f.awaitRaftCatchUp(summary, upgradeRaftCatchUpTimeout)
-	if tooOld := summary.tooOldPeers(); len(tooOld) > 0 {
-		return tooOldReason(tooOld[0])
-	}
-	return cmp.Or(f.compareHashDefaultOfOldProcess(), f.compareHashDefaults(summary.peers))
+	peers := syncPeers{}
+	peers.update(summary.peers, f.cluster.State())
+	return cmp.Or(peers.tooOldReason(), f.compareHashDefaultOfOldProcess(), f.compareHashDefaults(peers))
 }
 
 // awaitRaftCatchUp waits until this node has applied every change that the cluster has acknowledged, so that it routes no
@@ -471,8 +472,13 @@ func (f *Syncer) requestSync(ctx context.Context, r *nodeSyncResult) error {
 		}
 		hasResponded := err == nil || transport.IsUnknownMethod(err)
 		if hasResponded && r.peer == nil {
-			isTooOld := f.cluster.IsTooOld(f.cluster.Context(), addr, resp.Version)
-			r.peer = &syncPeer{id: resp.ID, addr: addr, version: resp.Version, isTooOld: isTooOld}
+			r.peer = &syncPeer{
+				id:        resp.ID,
+				addr:      addr,
+				version:   resp.Version,
+				isTooOld:  f.cluster.IsTooOld(f.cluster.Context(), addr, resp.Version),
+				hasServed: err != nil || resp.Later || resp.Index != 0, // the first release lacks the method
+			}
 		}
 		if r.peer != nil && r.peer.isTooOld {
 			return errNotSynced

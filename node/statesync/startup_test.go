@@ -132,7 +132,7 @@ func TestNodeWithoutVersionAndHashMappingIsTooOld(t *testing.T) {
 	simulate(t, func(t *testing.T, s *testCluster) {
 		s.startFakeSyncNode(t, 2, func(_ context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
 			i.statesNoVersion = true
-			return startupSyncResponse{}, nil
+			return startupSyncResponse{Later: true}, nil
 		})
 		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
 		if reason := n.syncer.PortsClosedReason(); !strings.Contains(reason, "2:7947 is older than weir 0.3.0") {

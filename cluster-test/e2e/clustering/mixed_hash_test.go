@@ -130,7 +130,7 @@ func TestUpgradeRefusesToMoveKeys(t *testing.T) {
 }
 
 func TestNodeWithOtherKeysThanLastReleaseStaysUnready(t *testing.T) {
-	s := newHashingSite(t, 3)
+	s := newHashingSite(t, 2)
 	s.startAll(s.OldBinary)
 	first, second := s.Nodes[0], s.Nodes[1]
 	s.checkUpgradeIsRefused(first)
@@ -139,8 +139,9 @@ func TestNodeWithOtherKeysThanLastReleaseStaysUnready(t *testing.T) {
 	first.Quit()
 	first.Launch()
 	first.AwaitRejected(s.editHash(first, "consistent"))
-	restartSecond := func() { // it asks the others for their mapping
+	restartSecond := func() { // it asks the other node for its mapping
 		second.Quit()
+		s.AwaitProblem("node_unreachable/"+second.Name, "", first)
 		s.StartWith(second, s.OldBinary)
 		if got := s.choices(second); !slices.Equal(got, s.want) {
 			t.Fatalf("after its restart, the old node maps keys to\n%q, want\n%q", got, s.want)

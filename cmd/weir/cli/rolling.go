@@ -355,5 +355,8 @@ func (r *rollingUpgrade) abortError(err error, at int) error {
 	if rest := r.nodes[at+1:]; len(rest) > 0 {
 		text += " Not started: " + memberNames(rest) + "."
 	}
+	if len(done) == 0 && !errors.As(err, new(*otherNodeUnreachableError)) {
+		return errors.New(text + " No node was upgraded")
+	}
 	return errors.New(text + " Old and new nodes can run together. Fix the cause and retry, or roll back with \"weir cluster upgrade --binary OLD_BINARY\"")
 }
