@@ -39,7 +39,7 @@ func storedSecretsIn(words ...string) (names []string) {
 // StoredSecretReferences returns the name in each $secret_NAME of the text of one file, up to its first syntax error.
 func StoredSecretReferences(text []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		if !storedSecretReference.Match(text) {
+		if !storedSecretReference.Match(DecodeText(text)) {
 			return
 		}
 		for words := range directiveWords(text) {

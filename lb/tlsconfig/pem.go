@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/asn1"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,9 +15,14 @@ import (
 
 // decodePEMBlocks returns the PEM blocks in text, ignoring anything between them. As in OpenSSL, a truncated or corrupt
 // block is an error, so that part of a bundle is not mistaken for all of it.
-func decodePEMBlocks(text []byte) ([]*pem.Block, error) {
-	text = config.NormalizeFileText(text)
+func decodePEMBlocks(file []byte) ([]*pem.Block, error) {
 	const begin = "-----BEGIN "
+	// A chain is often concatenated from files, each with its own byte-order mark.
+	text := bytes.ReplaceAll(config.NormalizeFileText(file), []byte("\ufeff"+begin), []byte(begin))
+	wasConverted := !bytes.HasSuffix(file, config.DecodeText(file))
+	if wasConverted && bytes.Contains(file, []byte(begin)) {
+		return nil, errors.New("the file begins in UTF-16 and continues in ASCII; save all of it as UTF-8")
+	}
 	var list []*pem.Block
 	for line := 1; len(text) > 0; line++ {
 		next := bytes.IndexByte(text, '\n') + 1

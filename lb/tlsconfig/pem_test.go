@@ -36,6 +36,7 @@ func TestCommonPEMFileVariants(t *testing.T) {
 		{"text around", "Bag Attributes\n  friendlyName: x\n" + one + "\n\nsubject=y\n" + two + "end", "# key\n" + private, ""},
 		{"no last line feed", strings.TrimSpace(one), strings.TrimSpace(private), ""},
 		{"UTF-16", utf16, private, ""},
+		{"UTF-16, then ASCII", utf16 + two, private, "begins in UTF-16 and continues in ASCII"},
 		{"first is truncated", one[:200], private, "PEM routines::bad end line: the PEM block at line 1 is truncated or malformed"},
 		{"second is truncated", one + two[:200], private, fmt.Sprintf("the PEM block at line %d is truncated", 1+strings.Count(one, "\n"))},
 		{"an end is missing", strings.ReplaceAll(one, "-----END CERTIFICATE-----\n", "") + two, private, "the PEM block at line 1 is truncated"},
@@ -154,6 +155,16 @@ func TestValidityWarnings(t *testing.T) {
 		}
 		if (logged != "") != (tt.want != "") || !strings.Contains(logged, tt.want) {
 			t.Errorf("%s: logged %q, want %q", tt.name, logged, tt.want)
+		}
+	}
+}
+
+func TestConcatenatedFilesWithByteOrderMarksKeepAllBlocks(t *testing.T) {
+	t.Parallel()
+	block := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("0\x00")}))
+	for _, file := range []string{"\ufeff" + block, "\xff\xfe" + strings.Join(strings.Split(block, ""), "\x00") + "\x00"} {
+		if list, err := decodePEMBlocks([]byte(file + file)); len(list) != 2 {
+			t.Errorf("%q twice: got %d blocks, %v", file, len(list), err)
 		}
 	}
 }

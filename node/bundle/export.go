@@ -77,7 +77,8 @@ func (b *Bundle) exportedFiles() (files []File, err error) {
 
 // mayDependOnDir reports whether f, or a file that it names, may not be found from another directory.
 func (b *Bundle) mayDependOnDir(f File) bool {
-	return filepath.IsAbs(f.Name) || bytes.Contains(f.Data, []byte(b.Dir)) || bytes.Contains(f.Data, []byte("../"))
+	text := f.text()
+	return filepath.IsAbs(f.Name) || bytes.Contains(text, []byte(b.Dir)) || bytes.Contains(text, []byte("../"))
 }
 
 func isReservedName(name string) bool {

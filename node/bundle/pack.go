@@ -126,7 +126,7 @@ func (b *Bundle) AddStandardIncludes() error {
 		return err
 	}
 	for _, f := range slices.Clone(b.Files) {
-		if hasOversizedDirective(f.Data) {
+		if hasOversizedDirective(f.text()) {
 			continue
 		}
 		for arg := range config.IncludeArgs(f.Data) {

@@ -17,7 +17,7 @@ func (b *Bundle) Secret(name string) (value string, ok bool) {
 func (b *Bundle) SecretNames() []string {
 	names := map[string]bool{}
 	for _, f := range b.Files {
-		if hasOversizedDirective(f.Data) {
+		if hasOversizedDirective(f.text()) {
 			continue
 		}
 		for name := range config.StoredSecretReferences(f.Data) {

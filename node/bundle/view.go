@@ -36,7 +36,10 @@ func (b *Bundle) RedactedFiles() (list []FileView) {
 	return list
 }
 
-func (f *File) isShown() bool { return !f.Hidden && !hasOversizedDirective(f.Data) }
+// text returns the content of a text file in UTF-8.
+func (f *File) text() []byte { return config.DecodeText(f.Data) }
+
+func (f *File) isShown() bool { return !f.Hidden && !hasOversizedDirective(f.text()) }
 
 // shownFiles returns the files whose text is displayed, with absolute names.
 func (b *Bundle) shownFiles() (list []config.File) {
@@ -99,8 +102,11 @@ func Diff(from, to *Bundle) []FileChange {
 
 // diffFile returns the text for FileChange.Diff. Line ends are invisible in hunks, so a note describes their change.
 func diffFile(redactor *config.Redactor, before, after *File) string {
-	oldText := before.Data
-	newText := after.Data
+	oldText := before.text()
+	newText := after.text()
+	if bytes.Equal(oldText, newText) && !bytes.Equal(before.Data, after.Data) {
+		return "\\ only the encoding or the byte-order mark differs\n"
+	}
 	if !bytes.Equal(oldText, newText) && bytes.Equal(withLF(oldText), withLF(newText)) {
 		return lineEndsNote("only the line ends differ", oldText, newText)
 	}
