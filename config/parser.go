@@ -87,11 +87,14 @@ func (p *parser) parseFile(name string, at Pos, depth int) []*Directive {
 
 // readFile reads a file for the first time, and records it.
 func (p *parser) readFile(name string, at Pos) ([]byte, error) {
-	text, err := p.opts.ReadFile(name)
+	file, err := p.opts.ReadFile(name)
 	if err != nil {
 		return nil, openError(name, at, err)
 	}
-	text = NormalizeFileText(text)
+	text := NormalizeFileText(file)
+	if err := CheckDecodedText(file, text); err != nil {
+		return nil, Pos{File: name, Line: 1}.Errorf("%v", err)
+	}
 	if p.textByName == nil {
 		p.textByName = map[string][]byte{}
 	}

@@ -24,6 +24,15 @@ func DecodeText(file []byte) []byte {
 // NormalizeFileText is DecodeText, and also converts CR-only line endings to LF. Every text file that a configuration names goes through it.
 func NormalizeFileText(file []byte) []byte { return convertLoneCRs(DecodeText(file)) }
 
+// CheckDecodedText returns an error if text, the result of NormalizeFileText, has lost the line end that file has. That happens to lines of
+// ASCII that were appended to a file in UTF-16, which a comment or the end of a PEM block would otherwise hide.
+func CheckDecodedText(file, text []byte) error {
+	if bytes.HasSuffix(file, []byte("\n")) && !bytes.HasSuffix(text, []byte("\n")) {
+		return errors.New("the file begins in UTF-16 and continues in ASCII; save all of it as UTF-8")
+	}
+	return nil
+}
+
 // convertLoneCRs converts a text whose lines end with CR alone, as in classic Mac OS. All offsets stay the same.
 func convertLoneCRs(text []byte) []byte {
 	if bytes.IndexByte(text, '\n') >= 0 {

@@ -14,6 +14,8 @@ func TestLookalikeCharacters(t *testing.T) {
 		{"CRLF", "http {\r\n# a comment\r\nserver {\r\nlisten 80;\r\n}\r\n}\r\n", ""},
 		{"UTF-16", "\xff\xfe" + strings.Join(strings.Split(good, ""), "\x00") + "\x00", ""},
 		{"UTF-16 without a mark", "h\x00t\x00;\x00", "error: \"h\\x00t\\x00\" contains a NUL character (U+0000), save the file as UTF-8 in weir.conf:1\n"},
+		{"ASCII after UTF-16", "\xff\xfe#\x00" + "\n" + good,
+			"error: the file begins in UTF-16 and continues in ASCII; save all of it as UTF-8 in weir.conf:1\n"},
 		{"Latin-1 is free", "http { server { root /srv/gr\xf6\xdfe; } }", ""},
 		{"two files in one", good + "\ufeffevents {}", "error: \"\\ufeffevents\" contains a byte-order mark (U+FEFF), remove it in weir.conf:6\n"},
 		{"no-break space", "http {\nserver {\nlisten\u00a080;\n}\n}",

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/asn1"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,9 +18,8 @@ func decodePEMBlocks(file []byte) ([]*pem.Block, error) {
 	const begin = "-----BEGIN "
 	// A chain is often concatenated from files, each with its own byte-order mark.
 	text := bytes.ReplaceAll(config.NormalizeFileText(file), []byte("\ufeff"+begin), []byte(begin))
-	wasConverted := !bytes.HasSuffix(file, config.DecodeText(file))
-	if wasConverted && bytes.Contains(file, []byte(begin)) {
-		return nil, errors.New("the file begins in UTF-16 and continues in ASCII; save all of it as UTF-8")
+	if err := config.CheckDecodedText(file, text); err != nil {
+		return nil, err
 	}
 	var list []*pem.Block
 	for line := 1; len(text) > 0; line++ {
