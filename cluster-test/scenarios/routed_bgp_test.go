@@ -235,7 +235,7 @@ func TestBGPSessionOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.Start()
-	c.AwaitProblem(failover.KindBGPSessionDown+"/weir/20.77.1.254", "password_file", n)
+	c.AwaitProblem(failover.KindBGPSessionDown+"/weir/10.77.1.254", "password_file", n)
 	c.awaitText(n, "/api/weir/2/bgp/sessions", `"reason":"connect"`)
 	if err := os.WriteFile(password, []byte("\ufeffs3cret\r\n"), 0o600); err != nil { // only root can read it
 		t.Fatal(err)
