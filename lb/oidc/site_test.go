@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/node/capability"
@@ -69,7 +70,7 @@ func newSite(t *testing.T, nodes int) *site {
 // startLogins gives the node a session store that knows only what a restarted one would.
 func (n *node) startLogins() {
 	n.handlers = map[string]func(context.Context, []byte) ([]byte, error){}
-	n.logins = logins.New(logins.Options{Store: n.store, Cluster: n, Primary: n, OIDC: n.OIDC(), DataDir: n.Dir})
+	n.logins = logins.New(logins.Options{Store: n.store, Cluster: n, Primary: n, OIDC: n.OIDC(), Files: &durable.Dir{Path: n.Dir}})
 	n.logins.StateLoaded()
 }
 

@@ -62,7 +62,7 @@ type Node interface {
 type Options struct {
 	Node           Node
 	Balancer       *lb.Balancer
-	SetDrained     func(on bool) // nil for Balancer.SetDraining
+	SetDrained     func(on bool)
 	Replication    *replica.Replicator
 	Speaker        *bgp.Speaker // may be nil
 	Log            *errorlog.Logger
@@ -201,7 +201,7 @@ func (p *NewProcess) HandleMessage(m HandoverMessage, open bool) {
 		p.reloadPending = true
 	case msgDrainChanged:
 		p.nodeDraining = bytes.Equal(m.body, []byte{1})
-		p.setDrained(p.nodeDraining)
+		p.opts.SetDrained(p.nodeDraining)
 	case msgRollback: // the new process asks for a rollback; it has released the data directory and is draining its clients
 		p.failureReason = "the new process received a quit signal"
 		p.kill = func() {}
@@ -338,14 +338,6 @@ func (p *NewProcess) handOverClients() error {
 	return p.conn.send(msgStartAccepting, nil)
 }
 
-func (p *NewProcess) setDrained(on bool) {
-	if p.opts.SetDrained == nil {
-		p.opts.Balancer.SetDraining(on)
-		return
-	}
-	p.opts.SetDrained(on)
-}
-
 // handleExit handles the exit of the new process by rolling back the upgrade, unless the upgrade is already complete.
 func (p *NewProcess) handleExit() {
 	p.stageTimer.Stop()
@@ -368,7 +360,7 @@ func (p *NewProcess) handleExit() {
 	b := p.opts.Balancer
 	b.ResumeAccept() // resume accepting clients before the slower rollback steps
 	if !p.nodeDraining && b.Readiness() == lb.Draining {
-		p.setDrained(false)
+		p.opts.SetDrained(false)
 	}
 	p.opts.Speaker.Start()
 	p.opts.Replication.Stop()

@@ -1,7 +1,6 @@
 package logins
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -22,8 +21,7 @@ type savedLogouts struct {
 // newLogoutFile returns the file with the logouts that this node's copy of the state lacks, so that a restart without a quorum revives
 // no session.
 func newLogoutFile(o Options) *durable.File[savedLogouts] {
-	dir := cmp.Or(o.Files, &durable.Dir{Path: o.DataDir, Tasks: o.Tasks})
-	f := durable.NewFile[savedLogouts](dir, logoutFileName, logoutFileVersion)
+	f := durable.NewFile[savedLogouts](o.Files, logoutFileName, logoutFileVersion)
 	f.OnFailure(func(err error) {
 		o.Log.Logf(errorlog.Warn, 0, "cannot save the pending OIDC logouts in %q, retrying: %v", f.Path(), err)
 	})

@@ -6,13 +6,15 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 func TestFailedSaveIsRepeated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
-		s := &Service{logoutFile: newLogoutFile(Options{DataDir: dir})}
+		s := &Service{logoutFile: newLogoutFile(Options{Files: &durable.Dir{Path: dir}})}
 		s.saveLogouts([]string{"oidc/a/c", "oidc/a/b"})
 		synctest.Wait()
 		if err := os.Mkdir(dir, 0o700); err != nil {

@@ -46,7 +46,6 @@ type Options struct {
 	Primary Primary
 	OIDC    *oidc.Service
 	Files   *durable.Dir
-	DataDir string // used if Files is nil; may be empty
 	Log     *errorlog.Logger
 	Tasks   *task.Supervisor
 }

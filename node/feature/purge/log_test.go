@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
 
@@ -15,7 +16,7 @@ func TestLogFormat(t *testing.T) {
 	storetest.Put(t, s, "purge/0000000000000009", entry)
 	storetest.Put(t, s, "purge/head", `{"version":1,"trimmed":8,"last":9,"size":1048576}`) // full: the next entry replaces the oldest
 	b := &batch{Version: formatVersion, ID: "i", Purges: []Purge{{Zone: "z", Key: []byte("/")}}, Confirmed: []string{"a"}}
-	if err := New(Options{Store: s}).appendToLog(t.Context(), b); err != nil {
+	if err := New(Options{Store: s, Files: &durable.Dir{}}).appendToLog(t.Context(), b); err != nil {
 		t.Fatal(err)
 	}
 	log.Expect("purge/head", storetest.Stored{Data: `{"version":1,"trimmed":9,"last":10,"size":1048576,"trimmed_zones":{"z":9}}`})
@@ -28,7 +29,7 @@ func TestNewerLogError(t *testing.T) {
 	const want = "read replicated document purge/head: written by a newer version of weir: format version 2, this binary supports up to 1"
 	s := storetest.New(t)
 	storetest.Put(t, s, purgeLogHeaderKey, `{"version":2}`)
-	if err := New(Options{Store: s}).appendToLog(t.Context(), &batch{}); fmt.Sprint(err) != want {
+	if err := New(Options{Store: s, Files: &durable.Dir{}}).appendToLog(t.Context(), &batch{}); fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }

@@ -206,7 +206,7 @@ func TestFullOutboxPurgesWholeZone(t *testing.T) {
 
 func TestFullQueuePurgesWholeZone(t *testing.T) {
 	t.Parallel()
-	s := New(Options{Log: errorlog.NewFuncLogger(errorlog.Emerg, nil)})
+	s := New(Options{Files: &durable.Dir{}, Log: errorlog.NewFuncLogger(errorlog.Emerg, nil)})
 	s.running = true
 	for i := range 50_000 {
 		s.Enqueue(Purge{"z", fmt.Append(nil, "/", i)})

@@ -1,7 +1,6 @@
 package purge
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -28,10 +27,9 @@ type Store interface {
 
 // Options holds the dependencies of a Service.
 type Options struct {
-	SelfID  string // this node's ID
-	Files   *durable.Dir
-	DataDir string // used if Files is nil
-	Store   Store
+	SelfID string // this node's ID
+	Files  *durable.Dir
+	Store  Store
 	// OtherNodeIDs returns the IDs of all other members, whether or not they are reachable.
 	OtherNodeIDs func() []string
 	// HasUnlistedNodes reports whether OtherNodeIDs may omit members. It may be nil.
@@ -69,12 +67,11 @@ type Service struct {
 
 // New returns a Service that has not been started.
 func New(o Options) *Service {
-	dir := cmp.Or(o.Files, &durable.Dir{Path: o.DataDir, Tasks: o.Tasks})
 	return &Service{
 		opts:          o,
 		wakeSender:    make(chan struct{}, 1),
 		wakeCommitter: make(chan struct{}, 1),
-		file:          durable.NewFile[savedState](dir, stateFile, formatVersion),
+		file:          durable.NewFile[savedState](o.Files, stateFile, formatVersion),
 	}
 }
 
