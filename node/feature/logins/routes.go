@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // LogoutEndpoint is the operation of this feature.
@@ -41,6 +42,8 @@ func (s *Service) handleLogout(r *admin.Request, q LogoutRequest) (LogoutResult,
 	switch {
 	case q.User == "":
 		return LogoutResult{}, admin.Errorf(admin.BadRequest, `"user" is required`)
+	case len(s.opts.OIDC.Status()) == 0 && !s.opts.Cluster.SelfCapabilities().Has(capability.RunsCurrentVersion):
+		return LogoutResult{}, admin.Errorf(admin.NotReady, "this node does not run the current version of the shared configuration; use another node")
 	case len(s.opts.OIDC.Status()) == 0:
 		return LogoutResult{}, admin.Errorf(admin.NotFound, `the configuration has no "auth_oidc"`)
 	}
