@@ -55,7 +55,7 @@ func (s *service) addMethod(r *rand.Rand) {
 		keys = []string{"$remote_addr", "key-$remote_addr"}
 	}
 	key := pick(r, keys)
-	methods := []string{"hash " + key + ";", "hash " + key + " consistent;", "hash " + key + " consistent;"}
+	methods := []string{"hash " + key + ";", "hash " + key + " consistent by=address;", "hash " + key + " consistent by=name;"}
 	if !s.isStream {
 		methods = append(methods, "ip_hash;")
 	}
