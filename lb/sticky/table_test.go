@@ -199,16 +199,19 @@ func TestSessionMemoryMatchesZoneSize(t *testing.T) {
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
+		runtime.GC() // what a sync.Pool or a cleanup holds survives one cycle
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	before := heap()
 	s := NewTable(size, time.Hour)
 	for n := range 2 * size / zoneBytesPerSession {
 		s.Bind(key(n), 1, true, int64(n))
 	}
-	took := heap() - before
-	if st := s.Status(); st.Used != st.Limit || took > size*5/4 || took < size/4 {
+	// The table is measured by dropping it, because the memory of earlier tests may be freed while it is filled.
+	withTable := heap()
+	st := s.Status()
+	took := withTable - heap()
+	if st.Used != st.Limit || took > size*5/4 || took < size/4 {
 		t.Errorf("%d sessions in %d bytes, of a zone of %d", st.Used, took, int64(size))
 	} else {
 		t.Logf("%d bytes for each of %d sessions", took/int64(st.Used), st.Used)
