@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -17,6 +19,9 @@ import (
 // DecodeText returns the text of a file without its byte-order mark. If that announces UTF-16, it converts the text to UTF-8; any other bytes
 // stay as they are. Binary data must not pass through it, because it may begin like a mark.
 func DecodeText(file []byte) []byte {
+	if len(file) == 0 || file[0] < utf8.RuneSelf { // no mark begins with ASCII; a large file is decoded many times, so it is not copied
+		return slices.Clip(file)
+	}
 	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // invalid UTF-16 becomes U+FFFD, so it cannot fail
 	return text
 }

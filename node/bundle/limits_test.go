@@ -15,7 +15,7 @@ func TestLargestFilesAreDisplayedInLittleMemory(t *testing.T) {
 		err := b.AddStandardIncludes()
 		changes := Diff(nil, b)
 		runtime.ReadMemStats(&after)
-		if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || !changes[0].Hidden || allocated > 12*MaxBytes {
+		if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || !changes[0].Hidden || allocated > 4*MaxBytes {
 			t.Errorf("%q: allocated %d MB, hidden %t, error %v", unit, allocated>>20, changes[0].Hidden, err)
 		}
 	}
