@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
@@ -121,7 +121,7 @@ func (s *serverSample) add(p *upstream.PeerStatus) {
 	s.ActiveRequests += p.ActiveRequests
 	s.Fails += p.Fails
 	s.TimesDisabled += p.TimesDisabled
-	s.Latencies.Add(&p.Latencies)
+	s.Outcomes = s.Outcomes.Plus(p.Outcomes)
 	for status, n := range p.Responses {
 		s.Responses[status] += n
 	}
@@ -147,19 +147,10 @@ func writeServerTraffic(w *metricsWriter, servers []serverSample) {
 		}
 	}
 	w.beginFamily(serverResponseSeconds, histogramType)
-	bounds := formatBounds(serverLatencyBounds())
+	bounds := formatBounds(outcome.LatencyBounds[:])
 	for _, s := range servers {
-		w.histogram(bounds, s.Latencies.Buckets(), s.Latencies.Sum.Seconds(), s.Addr, s.upstream)
+		w.histogram(bounds, s.Outcomes.Latencies[:], s.Outcomes.TotalLatency().Seconds(), s.Addr, s.upstream)
 	}
-}
-
-func serverLatencyBounds() (bounds []time.Duration) {
-	new(upstream.LatencyHistogram).EachBucket(func(bound time.Duration, _ uint64) {
-		if bound > 0 {
-			bounds = append(bounds, bound)
-		}
-	})
-	return bounds
 }
 
 // writeStickyMissMetrics lists every cause, so that increase() sees the first miss.

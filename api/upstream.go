@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -144,21 +145,21 @@ func (c *apiCall) peerObjectOf(o commonPeerFields, p *upstream.PeerStatus) any {
 	}
 	peer := peerObject{commonPeerFields: o, Requests: p.Requests, Responses: c.responsesObjectOf(p.Responses), HeaderTime: header, ResponseTime: response}
 	if c.apiVersion >= 9 {
-		peer.Latencies = latencyHistogramObjectOf(&p.Latencies)
+		peer.Latencies = latencyHistogramObjectOf(&p.Outcomes)
 	}
 	return peer
 }
 
-func latencyHistogramObjectOf(l *upstream.LatencyHistogram) *latencyHistogramObject {
-	o := &latencyHistogramObject{Sum: l.Sum.Milliseconds(), Buckets: map[string]uint64{}}
-	l.EachBucket(func(bound time.Duration, upTo uint64) {
+func latencyHistogramObjectOf(c *outcome.Counts) *latencyHistogramObject {
+	o := &latencyHistogramObject{Sum: c.TotalLatency().Milliseconds(), Buckets: map[string]uint64{}}
+	for i, n := range c.Latencies {
 		name := "inf"
-		if bound > 0 {
-			name = strconv.FormatInt(bound.Milliseconds(), 10)
+		if i < len(outcome.LatencyBounds) {
+			name = strconv.FormatInt(outcome.LatencyBounds[i].Milliseconds(), 10)
 		}
-		o.Count = upTo
-		o.Buckets[name] = upTo
-	})
+		o.Count += n
+		o.Buckets[name] = o.Count
+	}
 	return o
 }
 

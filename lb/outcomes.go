@@ -11,7 +11,8 @@ import (
 func (b *Balancer) Outcomes() (t outcome.Traffic) {
 	for key, counts := range b.Stats(StatsFilter{Kind: stats.Total}) {
 		failures := b.stats.Failures(key.Protocol)
-		sample := outcome.SampleOf(counts.Requests(), failures[stats.ServerError], failures[stats.Rejected])
+		sample := outcome.SampleOf(counts.Requests(), failures.Errors, failures.Rejected)
+		sample.Truncated = failures.Truncated
 		if key.Protocol == "stream" {
 			t[outcome.Sessions] = sample
 		} else {
@@ -31,7 +32,7 @@ func (b *Balancer) Outcomes() (t outcome.Traffic) {
 func (b *Balancer) LocationOutcomes() outcome.LocationSource { return b.httpServer.LocationOutcomes() }
 
 // InFlight returns the number of HTTP requests, or of proxied stream sessions, that have begun and not ended.
-func (b *Balancer) InFlight(kind outcome.Kind) (n int) {
+func (b *Balancer) InFlight(kind outcome.TrafficKind) (n int) {
 	if kind == outcome.Requests {
 		_, _, writing, _ := b.httpServer.ConnCounts()
 		return int(writing)

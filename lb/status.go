@@ -24,20 +24,6 @@ type UpstreamStatus struct {
 	IdleConns      int // idle keepalive connections
 }
 
-// PeerErrorCount returns a peer's 5xx responses and attempts without a response, or its failed connections in a stream
-// upstream, whose sessions have no status.
-func (u *UpstreamStatus) PeerErrorCount(p *upstream.PeerStatus) (n uint64) {
-	if u.Config.Stream {
-		return p.Fails
-	}
-	for status, count := range p.Responses {
-		if status == 0 || status >= 500 {
-			n += count
-		}
-	}
-	return n
-}
-
 // Upstreams returns the status of the active upstreams sorted by name, or only of the given one if key is not empty. It
 // briefly blocks requests to each upstream.
 func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {

@@ -35,7 +35,7 @@ func (h rolloutHost) LocationOutcomes() outcome.LocationSource {
 	return h.dataPlane().LocationOutcomes()
 }
 
-func (h rolloutHost) InFlight(kind outcome.Kind) int { return h.dataPlane().InFlight(kind) }
+func (h rolloutHost) InFlight(kind outcome.TrafficKind) int { return h.dataPlane().InFlight(kind) }
 
 func (h rolloutHost) Ingress() rollout.Ingress {
 	ingress := rollout.Ingress{ListenAddresses: h.dataPlane().ListenAddresses()}

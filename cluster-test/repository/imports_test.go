@@ -11,7 +11,7 @@ import (
 func packageLayers() [][]string {
 	return [][]string{
 		{
-			"docs", "internal/devpath", "internal/nginxdiff", "internal/retry", "internal/sustained",
+			"docs", "internal/devpath", "internal/nginxdiff", "internal/outcome", "internal/retry", "internal/sustained",
 			"lb/internal/websocket", "lb/internal/window",
 		},
 		{
@@ -22,7 +22,7 @@ func packageLayers() [][]string {
 		{"internal/stickymiss", "node/internal/nft"},
 		{"node/internal/arptable", "internal/host", "internal/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
 		{
-			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome",
+			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile",
 			"internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
@@ -78,14 +78,17 @@ func isFeaturePackage(dir string) bool { return strings.HasPrefix(dir, "node/fea
 // importAllowlists lists the only internal imports of packages that are more restricted than their layer.
 func importAllowlists() map[string][]string {
 	return map[string][]string{
-		"lb/sticky":   {"config"},
-		"lb/upstream": {"config", "internal/activity", "internal/idle", "internal/loadsync", "internal/stickymiss", "internal/worklist", "lb/sticky"},
-		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire", "lb/worker"}, // and therefore no HTTP
-		"lb/http1":    {"lb/request", "lb/variable"},
-		"lb/http3":    {"lb/internal/window", "lb/multiplex", "lb/request", "lb/wire"},
-		"lb/http2":    {"lb/internal/window", "lb/multiplex", "lb/request", "lb/variable", "lb/wire"},
-		"consensus":   {"config", "consensus/state", "internal/durable"},
-		"discovery":   {"config"},
+		"lb/sticky": {"config"},
+		"lb/upstream": {
+			"config", "internal/activity", "internal/idle", "internal/loadsync", "internal/outcome", "internal/stickymiss", "internal/worklist",
+			"lb/sticky",
+		},
+		"lb/client": {"lb/tlsconfig", "lb/listen", "lb/wire", "lb/worker"}, // and therefore no HTTP
+		"lb/http1":  {"lb/request", "lb/variable"},
+		"lb/http3":  {"lb/internal/window", "lb/multiplex", "lb/request", "lb/wire"},
+		"lb/http2":  {"lb/internal/window", "lb/multiplex", "lb/request", "lb/variable", "lb/wire"},
+		"consensus": {"config", "consensus/state", "internal/durable"},
+		"discovery": {"config"},
 
 		"consensus/state": {"config", "internal/durable"},
 	}

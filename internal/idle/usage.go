@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
 // UpstreamUsage is the use of an upstream by all nodes, as the API reports it.
@@ -80,8 +82,8 @@ type NodeView struct {
 	RunsChecks bool   `json:"runs_checks,omitempty"` // the node sends health checks to the server
 	// PassedCheckAgeMS is the time since the node's latest health check began. It is omitted unless that check has passed.
 	PassedCheckAgeMS *int64 `json:"passed_check_age_ms,omitempty"`
-	// Counts is set only for a roll. It counts from the start of the node.
-	Counts *Counts `json:"counts,omitempty"`
+	// Counts is set only for a roll. It counts from the start of the node. Its latencies have the buckets of LatencyBoundsMS.
+	Counts *outcome.Counts `json:"counts,omitempty"`
 }
 
 // Connection is the result of an attempt to connect to a server.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -42,7 +43,7 @@ type fakeServer struct {
 	usedUntil         time.Time
 	startsAt          time.Time // it does not work before this
 	isNew             bool      // it runs the version that the roll deploys
-	counts            idle.Counts
+	counts            outcome.Counts
 }
 
 func (s *fakeServer) state() string {
@@ -137,7 +138,6 @@ func (f *fakeCluster) Usage(ctx context.Context, upstream, server, rollID string
 	u.Sticky = !f.isNotSticky
 	u.HasDiscovery = true
 	u.NodeStickyMisses = map[string]map[string]uint64{"lb1": maps.Clone(f.misses)}
-	u.LatencyBoundsMS = []int64{50, 250, 1000}
 	if rollID != "" {
 		f.rollSeenAt[rollID] = time.Now()
 	}

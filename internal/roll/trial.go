@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/outcome"
 )
 
@@ -13,9 +12,9 @@ import (
 
 // sample holds what an upstream has served in a period.
 type sample struct {
-	own         idle.Counts // the watched backend
-	old         idle.Counts // the servers that the roll has not restarted
-	all         idle.Counts
+	own         outcome.Counts // the watched backend
+	old         outcome.Counts // the servers that the roll has not restarted
+	all         outcome.Counts
 	duration    time.Duration
 	wasExcluded bool // max_fails or outlier detection has kept requests from the watched backend
 }
@@ -32,9 +31,8 @@ func (s sample) plus(o sample) sample {
 
 // history holds what was served before a backend's restart.
 type history struct {
-	own, upstream   idle.Counts // recently, if that is enough
-	upstreamEver    idle.Counts
-	latencyBoundsMS []int64
+	own, upstream outcome.Counts // recently, if that is enough
+	upstreamEver  outcome.Counts
 }
 
 const (
@@ -44,7 +42,7 @@ const (
 
 // others returns what the watched backend is compared with. The same period is preferred, because it shows a failure that all servers
 // share, such as that of a database. In a small pool, the drain of the next server may leave only the past.
-func (s sample) others(h *history, hits func(idle.Counts) uint64) idle.Counts {
+func (s sample) others(h *history, hits func(outcome.Counts) uint64) outcome.Counts {
 	if s.old.Attempts >= minOthersAttempts {
 		return s.old
 	}
@@ -159,8 +157,8 @@ const (
 )
 
 func (o *WatchOptions) symptoms() []symptom {
-	const errorsName = "error rate (5xx or no response)"
-	errorsOf := func(c idle.Counts) uint64 { return c.Errors }
+	const errorsName = "error rate"
+	errorsOf := func(c outcome.Counts) uint64 { return c.Errors }
 	frequent := rateTest{name: errorsName, hits: errorsOf, tolerated: toleratedFrequentErrors, minPerSecond: maxUserErrorsPerSecond}
 	rare := rateTest{name: errorsName, hits: errorsOf, tolerated: toleratedRareErrors, looksFarBack: true}
 	list := []symptom{
@@ -168,7 +166,7 @@ func (o *WatchOptions) symptoms() []symptom {
 		{round: 6 * time.Second, rounds: 3, find: rare.find, countsExclusion: true},
 	}
 	if o.Rejections {
-		rejections := rateTest{name: "4xx rate", hits: func(c idle.Counts) uint64 { return c.Rejected }, tolerated: toleratedRejections}
+		rejections := rateTest{name: "4xx rate", hits: func(c outcome.Counts) uint64 { return c.Rejected }, tolerated: toleratedRejections}
 		list = append(list, symptom{round: 6 * time.Second, rounds: 3, find: rejections.find})
 	}
 	if o.LatencyRatio > 0 {
@@ -180,15 +178,13 @@ func (o *WatchOptions) symptoms() []symptom {
 // rateTest looks for too large a share of some outcome.
 type rateTest struct {
 	name         string
-	hits         func(idle.Counts) uint64
+	hits         func(outcome.Counts) uint64
 	tolerated    float64
 	minPerSecond float64
 	looksFarBack bool // hits are not new if the upstream has had as many since the nodes started
 }
 
-func (r rateTest) rate(c idle.Counts) outcome.Proportion {
-	return outcome.Proportion{Hits: min(r.hits(c), c.Attempts), Trials: c.Attempts}
-}
+func (r rateTest) rate(c outcome.Counts) outcome.Proportion { return c.Share(r.hits(c)) }
 
 func (r rateTest) find(s sample, h *history, need standard) string {
 	own := r.rate(s.own)
@@ -241,11 +237,11 @@ func (r rateTest) areNew(s sample, h *history, others outcome.Proportion) bool {
 type latencyTest struct{ ratio float64 }
 
 func (l latencyTest) find(s sample, h *history, need standard) string {
-	others := s.others(h, func(idle.Counts) uint64 { return 0 })
-	if !l.isSlower(s.own, others, h, need) {
+	others := s.others(h, func(outcome.Counts) uint64 { return 0 })
+	if !l.isSlower(s.own, others, need) {
 		return ""
 	}
-	if responses(h.own) >= minHistoryAttempts && !l.isSlower(s.own, h.own, h, standard{effect: need.effect}) {
+	if responses(h.own) >= minHistoryAttempts && !l.isSlower(s.own, h.own, standard{effect: need.effect}) {
 		return ""
 	}
 	return fmt.Sprintf("mean latency %v, compared with %v on the other servers", meanLatency(s.own), meanLatency(others))
@@ -253,38 +249,27 @@ func (l latencyTest) find(s sample, h *history, need standard) string {
 
 // isSlower compares the means, because the buckets are too coarse for a ratio. A few long requests can raise a mean, so more responses
 // must also exceed the bucket of the baseline's median.
-func (l latencyTest) isSlower(own, baseline idle.Counts, h *history, need standard) bool {
+func (l latencyTest) isSlower(own, baseline outcome.Counts, need standard) bool {
 	usual := meanLatency(baseline)
 	tolerated := max(time.Duration(float64(usual)*(1+(l.ratio-1)*need.effect)), usual+latencyMargin)
 	if responses(baseline) == 0 || responses(own) < need.hits || meanLatency(own) <= tolerated {
 		return false
 	}
 	median := 0
-	for 2*slowerThan(baseline, median).Hits > responses(baseline) {
+	for 2*baseline.Latencies.SlowerThan(median).Hits > responses(baseline) {
 		median++
 	}
 	criteria := outcome.Criteria{MinIncrease: 0.25 * need.effect, MinZScore: need.zScore}
-	if criteria.Compare(slowerThan(own, median), slowerThan(baseline, median)).Verdict == outcome.Worse {
+	if criteria.Compare(own.Latencies.SlowerThan(median), baseline.Latencies.SlowerThan(median)).Verdict == outcome.Worse {
 		return true
 	}
 	// Both may lie within one bucket. The mean is then not that of a few long requests either.
-	isWithinBucket := median < len(h.latencyBoundsMS) && meanLatency(own).Milliseconds() <= h.latencyBoundsMS[median]
-	return isWithinBucket && 20*slowerThan(own, median).Hits <= responses(own) && responses(own) >= minRoundAttempts*need.hits
+	isWithinBucket := median < len(outcome.LatencyBounds) && meanLatency(own) <= outcome.LatencyBounds[median]
+	return isWithinBucket && 20*own.Latencies.SlowerThan(median).Hits <= responses(own) && responses(own) >= minRoundAttempts*need.hits
 }
 
-func responses(c idle.Counts) uint64 { return slowerThan(c, 0).Trials }
+func responses(c outcome.Counts) uint64 { return c.Latencies.Count() }
 
-func meanLatency(c idle.Counts) time.Duration {
-	return time.Duration(c.LatencySumMS/max(responses(c), 1)) * time.Millisecond
-}
-
-// slowerThan returns the share of responses in the buckets above one.
-func slowerThan(c idle.Counts, bucket int) (share outcome.Proportion) {
-	for i, n := range c.Latencies {
-		share.Trials += n
-		if i > bucket {
-			share.Hits += n
-		}
-	}
-	return share
+func meanLatency(c outcome.Counts) time.Duration {
+	return (c.TotalLatency() / time.Duration(max(responses(c), 1))).Truncate(time.Millisecond)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
 // WatchOptions says how a roll judges the servers that it has restarted. The zero value looks at errors and health checks.
@@ -21,9 +22,9 @@ type watch struct {
 	WatchOptions
 	backends []*watchedBackend
 
-	latest     map[nodeTarget]idle.Counts // at the last poll
-	beforeRoll map[target]idle.Counts     // since the nodes started
-	duringRoll map[target]idle.Counts
+	latest     map[nodeTarget]outcome.Counts // at the last poll
+	beforeRoll map[target]outcome.Counts     // since the nodes started
+	duringRoll map[target]outcome.Counts
 	polledAt   time.Time
 }
 
@@ -38,7 +39,7 @@ type watchedBackend struct {
 	members []*member
 	beganAt time.Time
 	history history
-	counts  idle.Counts // since its restart
+	counts  outcome.Counts // since its restart
 	trials  []*trial
 	// untriedAt is when it was last excluded without having served a request, as by an ejection from before its restart.
 	untriedAt time.Time
@@ -63,7 +64,7 @@ const (
 )
 
 func newWatch(o WatchOptions) *watch {
-	return &watch{WatchOptions: o, duringRoll: map[target]idle.Counts{}}
+	return &watch{WatchOptions: o, duringRoll: map[target]outcome.Counts{}}
 }
 
 // add begins to watch a unit that has just returned to service.
@@ -81,8 +82,8 @@ func (w *watch) add(u *unit) {
 // historyOf returns what a backend and its upstream have served until now. What the backend has served after an earlier roll has left it
 // may be the very failure that this roll must not repeat, so that does not count.
 func (w *watch) historyOf(u *unit, members []*member) (h history) {
-	var own, upstream [2]idle.Counts // before and during the roll
-	for i, counts := range []map[target]idle.Counts{w.beforeRoll, w.duringRoll} {
+	var own, upstream [2]outcome.Counts // before and during the roll
+	for i, counts := range []map[target]outcome.Counts{w.beforeRoll, w.duringRoll} {
 		for t, c := range counts {
 			isOwn := slices.ContainsFunc(members, func(m *member) bool { return m.target == t })
 			if t.upstream != members[0].upstream || (isOwn && u.wasLeft) {
@@ -94,7 +95,7 @@ func (w *watch) historyOf(u *unit, members []*member) (h history) {
 			}
 		}
 	}
-	preferRecent := func(c [2]idle.Counts) idle.Counts {
+	preferRecent := func(c [2]outcome.Counts) outcome.Counts {
 		if c[1].Attempts >= minHistoryAttempts {
 			return c[1]
 		}
@@ -131,7 +132,7 @@ func (w *watch) observe(v *snapshot) {
 	}
 }
 
-func (w *watch) observeBackend(v *snapshot, b *watchedBackend, growth map[target]idle.Counts, s sample) {
+func (w *watch) observeBackend(v *snapshot, b *watchedBackend, growth map[target]outcome.Counts, s sample) {
 	u := v.upstream(b.members[0].upstream)
 	for _, m := range b.members {
 		s.own = s.own.Plus(growth[m.target])
@@ -142,7 +143,6 @@ func (w *watch) observeBackend(v *snapshot, b *watchedBackend, growth map[target
 	if s.wasExcluded && b.counts.Attempts <= b.counts.Errors && time.Since(b.beganAt) < maxSuspicionTime {
 		b.untriedAt = time.Now()
 	}
-	b.history.latencyBoundsMS = u.LatencyBoundsMS
 	b.observeHealth(u, servers)
 	if w.Off || b.failure != "" {
 		return
@@ -151,8 +151,8 @@ func (w *watch) observeBackend(v *snapshot, b *watchedBackend, growth map[target
 	b.isNoService = b.failure != ""
 	for _, t := range b.trials {
 		if reason := t.observe(s, &b.history); reason != "" && b.failure == "" && !b.mayBeWarmingUp() {
-			b.failure = reason
-			b.isNoService = s.wasExcluded || failsMost(t.evidence.own)
+			b.failure = reason + outcome.TruncationNote(t.evidence.own.Truncated, t.evidence.own.Errors)
+			b.isNoService = s.wasExcluded || failsMost(t.evidence.own.Errors, t.evidence.own.Attempts)
 		}
 	}
 }
@@ -170,13 +170,13 @@ func isUnhealthy(s *idle.ServerUsage) bool { return 2*len(nodesWith(s, stateUnhe
 
 // countGrowth returns each server's attempts since the last poll. It omits those on a node that has restarted, or was missing from that
 // poll, because they may be from before a server's restart.
-func (w *watch) countGrowth(v *snapshot) map[target]idle.Counts {
+func (w *watch) countGrowth(v *snapshot) map[target]outcome.Counts {
 	isFirstPoll := w.latest == nil
 	if isFirstPoll {
-		w.beforeRoll = map[target]idle.Counts{}
+		w.beforeRoll = map[target]outcome.Counts{}
 	}
-	growth := map[target]idle.Counts{}
-	latest := map[nodeTarget]idle.Counts{}
+	growth := map[target]outcome.Counts{}
+	latest := map[nodeTarget]outcome.Counts{}
 	for t, s := range v.servers {
 		for node, view := range s.Nodes {
 			if view.Counts == nil {
@@ -284,7 +284,7 @@ func (w *watch) failsUsers(u *unit) bool {
 	for _, b := range w.backends {
 		switch {
 		case b.unit != u:
-		case b.isNoService || failsMost(b.counts):
+		case b.isNoService || failsMost(b.counts.Errors-b.counts.Truncated, b.counts.Attempts): // nothing compares these counts
 			hasFailing = true
 		case b.counts.Attempts > b.counts.Errors:
 			return false
@@ -294,6 +294,6 @@ func (w *watch) failsUsers(u *unit) bool {
 }
 
 // failsMost reports whether nearly all attempts have failed.
-func failsMost(c idle.Counts) bool {
-	return c.Errors >= minSuspicionHits && 10*c.Errors >= 8*c.Attempts
+func failsMost(errors, attempts uint64) bool {
+	return errors >= minSuspicionHits && 10*errors >= 8*attempts
 }

@@ -2,7 +2,6 @@ package roll
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -10,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
@@ -20,7 +19,7 @@ type site struct {
 	random    *rand.Rand
 	perSecond float64
 	errorRate func(s *fakeServer) float64
-	shape     func(s *fakeServer, c *idle.Counts) // if set, it adds to one response
+	shape     func(s *fakeServer, c *outcome.Counts) // if set, it adds to one response
 	servedAt  time.Time
 	extra     func(elapsed time.Duration)
 }
@@ -200,15 +199,13 @@ func TestWatchAddsNoWaiting(t *testing.T) {
 
 func TestWatch(t *testing.T) {
 	t.Parallel()
-	withLatency := func(oldMS, newMS uint64) func(*fakeServer, *idle.Counts) {
-		return func(s *fakeServer, c *idle.Counts) {
+	withLatency := func(oldMS, newMS uint64) func(*fakeServer, *outcome.Counts) {
+		return func(s *fakeServer, c *outcome.Counts) {
 			ms := map[bool]uint64{false: oldMS, true: newMS}[s.isNew]
-			response := idle.Counts{LatencySumMS: ms, Latencies: make([]uint64, 4)}
-			response.Latencies[slices.IndexFunc([]uint64{50, 250, 1000, math.MaxInt}, func(bound uint64) bool { return ms <= bound })] = 1
-			*c = c.Plus(response)
+			c.RecordLatency(time.Duration(ms) * time.Millisecond)
 		}
 	}
-	rejectIfNew := func(s *fakeServer, c *idle.Counts) {
+	rejectIfNew := func(s *fakeServer, c *outcome.Counts) {
 		if s.isNew {
 			c.Rejected++
 		}
@@ -221,7 +218,7 @@ func TestWatch(t *testing.T) {
 		}
 	}
 	unavailableFor := func(s *site, d time.Duration) {
-		s.shape = func(server *fakeServer, c *idle.Counts) {
+		s.shape = func(server *fakeServer, c *outcome.Counts) {
 			if server.isNew && time.Since(server.startsAt) < d {
 				c.Errors++
 				c.Unavailable++
@@ -233,7 +230,7 @@ func TestWatch(t *testing.T) {
 		prepare                    func(s *site, o *Options)
 		err, restarts, adminStates string
 	}{
-		"all requests fail":  {func(s *site, _ *Options) { s.breakNewVersion(1) }, "error rate (5xx or no response) 100.0%", "a", leftDown},
+		"all requests fail":  {func(s *site, _ *Options) { s.breakNewVersion(1) }, "error rate 100.0%", "a", leftDown},
 		"some requests fail": {func(s *site, _ *Options) { s.breakNewVersion(0.5) }, "a does worse", "a", leftDraining},
 		"off":                {func(s *site, o *Options) { s.breakNewVersion(1); o.Watch.Off = true }, "", "a b c", ""},
 		"revert":             {func(s *site, o *Options) { s.breakNewVersion(1); o.Revert = s.revert }, "were reverted", "a -a!", ""},
@@ -265,20 +262,20 @@ func TestWatch(t *testing.T) {
 		"the same broken version again": {func(s *site, _ *Options) {
 			s.breakNewVersion(1)
 			s.server("a").admin = AdminState{State: "down", Reason: "roll stopped"}
-			s.server("a").counts = idle.Counts{Attempts: 5000, Errors: 5000}
+			s.server("a").counts = outcome.Counts{Attempts: 5000, Errors: 5000}
 		}, "a does worse", "a", leftDown},
 		"a node restarts": {func(s *site, _ *Options) {
-			s.server("a").counts = idle.Counts{Attempts: 9000, Errors: 100}
+			s.server("a").counts = outcome.Counts{Attempts: 9000, Errors: 100}
 			s.breakNewVersion(1)
 			afterStart(s, func(*fakeServer) {
 				for _, server := range s.servers {
-					server.counts = idle.Counts{}
+					server.counts = outcome.Counts{}
 				}
 			})
-		}, "error rate (5xx or no response) 100.0%", "a", leftDown},
+		}, "error rate 100.0%", "a", leftDown},
 		"max_fails hides the errors": {func(s *site, _ *Options) {
 			afterStart(s, func(server *fakeServer) {
-				server.counts = server.counts.Plus(idle.Counts{Attempts: 9, Errors: 9})
+				server.counts = server.counts.Plus(outcome.Counts{Attempts: 9, Errors: 9})
 				server.excluded = true
 			})
 		}, "a does worse", "a", leftDown},

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
 func TestSideOfIsProportionalAndMonotonic(t *testing.T) {
@@ -44,7 +46,11 @@ func TestSamples(t *testing.T) {
 	t.Parallel()
 	s := NewSplit(Plan{})
 	for i := range 100 {
-		s.ClassCounters(Canary, []byte("GET"), []byte("/"), false).Record(i < 10, time.Duration(i)*time.Millisecond)
+		kind := outcome.Served
+		if i < 10 {
+			kind = outcome.Failed
+		}
+		s.ClassCounters(Canary, []byte("GET"), []byte("/"), false).Record(kind, time.Duration(i)*time.Millisecond)
 	}
 	s.LoadClasses(s.Classes())
 	both := s.Samples()

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
 func TestRouteOmitsIDs(t *testing.T) {
@@ -26,7 +28,7 @@ func TestClassesAreBoundedAndLoseNoRequest(t *testing.T) {
 	t.Parallel()
 	s := NewSplit(Plan{})
 	for i := range 26 * 26 {
-		s.ClassCounters(Stable, []byte("GET"), fmt.Appendf(nil, "/%c%c", 'a'+i/26, 'a'+i%26), i%2 == 0).Record(true, 0)
+		s.ClassCounters(Stable, []byte("GET"), fmt.Appendf(nil, "/%c%c", 'a'+i/26, 'a'+i%26), i%2 == 0).Record(outcome.Failed, 0)
 	}
 	upgraded := NewSplit(Plan{})
 	upgraded.LoadClasses(s.Classes())

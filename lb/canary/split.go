@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/stats"
 )
 
@@ -77,13 +78,14 @@ func (s *Split) Samples() (both [2]Sample) {
 
 // Counters is a Sample that requests update concurrently. A successful one costs one atomic addition.
 type Counters struct {
-	errors   atomic.Uint64
-	rejected atomic.Uint64
-	latency  [stats.NumBuckets]atomic.Uint64
+	errors    atomic.Uint64
+	truncated atomic.Uint64
+	rejected  atomic.Uint64
+	latency   [stats.NumBuckets]atomic.Uint64
 }
 
 func (c *Counters) sample() Sample {
-	s := Sample{Errors: c.errors.Load(), Rejected: c.rejected.Load()}
+	s := Sample{Errors: c.errors.Load(), Truncated: c.truncated.Load(), Rejected: c.rejected.Load()}
 	for i := range c.latency {
 		s.Latency[i] = c.latency[i].Load()
 	}
@@ -97,23 +99,35 @@ func (c *Counters) encode() EncodedSample {
 
 func (c *Counters) add(s Sample) {
 	c.errors.Add(s.Errors)
+	c.truncated.Add(s.Truncated)
 	c.rejected.Add(s.Rejected)
 	for i, n := range s.Latency {
 		c.latency[i].Add(n)
 	}
 }
 
-// Record counts a failed request as an error, and a successful one in the latency histogram.
-func (c *Counters) Record(failed bool, latency time.Duration) {
-	if failed {
-		c.errors.Add(1)
-	} else {
-		c.latency[stats.BucketOf(latency)].Add(1)
+// Record counts a request. Unless it has failed, that includes its latency.
+func (c *Counters) Record(kind outcome.Kind, latency time.Duration) { c.count(kind, latency, 1) }
+
+// Revise changes the kind of a request that Record has counted.
+func (c *Counters) Revise(was, is outcome.Kind, latency time.Duration) {
+	if was != is {
+		c.count(is, latency, 1)
+		c.count(was, latency, -1)
 	}
 }
 
-// RecordRejection counts a request that the upstream has answered with a status that blames the client.
-func (c *Counters) RecordRejection(latency time.Duration) {
-	c.Record(false, latency)
-	c.rejected.Add(1)
+func (c *Counters) count(kind outcome.Kind, latency time.Duration, change int) {
+	n := uint64(change)
+	if kind == outcome.Failed {
+		c.errors.Add(n)
+	} else {
+		c.latency[stats.BucketOf(latency)].Add(n)
+	}
+	switch kind {
+	case outcome.Truncated:
+		c.truncated.Add(n)
+	case outcome.Rejected:
+		c.rejected.Add(n)
+	}
 }

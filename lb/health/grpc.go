@@ -45,13 +45,9 @@ func (a GRPCMatcher) Match(r *request.Request, body []byte) (reason FailureReaso
 	if s := r.Attempts[0].Status; s != 200 {
 		return ReasonBadStatus, strconv.Itoa(s)
 	}
-	value, ok := r.UpstreamTrailers.Find([]byte("grpc-status"))
-	if !ok { // a call that fails immediately has a trailers-only response
-		value, ok = r.UpstreamHeader.Find([]byte("grpc-status"))
-	}
-	status, err := strconv.Atoi(string(value))
+	status, ok := r.UpstreamGRPCStatus()
 	switch {
-	case !ok || err != nil:
+	case !ok:
 		return ReasonMalformed, "upstream sent no grpc-status"
 	case status != a.Status:
 		return ReasonBadStatus, "grpc-status " + strconv.Itoa(status)

@@ -35,6 +35,7 @@ const (
 	resultServed requestResult = iota
 	resultSelfRedirect
 	resultError
+	resultTruncated
 	resultRejected
 	numRequestResults
 )
@@ -45,6 +46,7 @@ func (r requestResult) times(n uint64) outcome.Sample {
 		resultServed:       {Served: n},
 		resultSelfRedirect: {Served: n, SelfRedirects: n},
 		resultError:        {Errors: n},
+		resultTruncated:    {Errors: n, Truncated: n},
 		resultRejected:     {Rejected: n},
 	}[r]
 }
@@ -123,18 +125,17 @@ func (x *exchange) setRequestedSeries(s *stats.Series) {
 }
 
 // endLocationCount counts a finished request that has a requestedSeries.
-func (x *exchange) endLocationCount() {
-	result := resultServed
-	switch status := x.r.Response.Status; {
-	case status < 300 && !x.r.Response.Aborted:
-	case status < 400 && !x.r.Response.Aborted:
-		if redirectsToItself(&x.r) {
-			result = resultSelfRedirect
-		}
-	case x.r.IsServerError(status):
+func (x *exchange) endLocationCount(kind outcome.Kind) {
+	result := resultRejected
+	switch {
+	case kind == outcome.Served && x.r.Response.Status >= 300 && redirectsToItself(&x.r):
+		result = resultSelfRedirect
+	case kind == outcome.Served:
+		result = resultServed
+	case kind == outcome.Failed:
 		result = resultError
-	default:
-		result = resultRejected
+	case kind == outcome.Truncated:
+		result = resultTruncated
 	}
 	c := &x.c.front.locations
 	c.shards[x.c.Number%numLocationShards].record(x.requestedSeries, result)

@@ -88,6 +88,11 @@ func (h *watchShard) addTo(locations map[outcome.Location]outcome.LocationSample
 
 func (w *locationWatch) covers(x *exchange) bool { return x.gen.Number > w.previous.Number }
 
+// isEarlier reports whether x began under a configuration that the watched one has replaced.
+func (w *locationWatch) isEarlier(x *exchange) bool {
+	return !w.covers(x) && x.c.front.locations.currentGen.Load() != w.previous
+}
+
 // findSeries returns the series of the location that the previous configuration selects for x, or nil if x is not watched.
 func (w *locationWatch) findSeries(x *exchange) *stats.Series {
 	if !w.covers(x) {

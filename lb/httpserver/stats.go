@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
@@ -123,14 +124,14 @@ func (x *exchange) recordStats() {
 		latency = -1
 	}
 	if !x.loc.IsMonitoringEndpoint { // do not count requests to weir's monitoring endpoints; a failed readiness probe is not a client error
+		kind := x.r.Outcome()
+		if kind != outcome.Served {
+			kind = x.recordFailure(kind)
+		}
 		if x.requestedSeries != nil {
-			x.endLocationCount()
+			x.endLocationCount(kind)
 		}
-		x.r.RecordStats(x.statsSeries, elapsed, latency)
-		if x.r.Response.Status >= 400 || x.r.Response.Aborted {
-			x.recordFailure()
-			x.recordShedding()
-		}
+		x.r.RecordStats(x.statsSeries, kind, elapsed, latency)
 		if rec := x.gen.Recorder; rec != nil {
 			rec.Record(&x.r, x.matchingLocation(), elapsed, rec.Template)
 		}
@@ -150,16 +151,18 @@ func (x *exchange) matchingLocation() string {
 	return x.statsSeries.Location
 }
 
-// recordFailure counts a request that was not served.
-func (x *exchange) recordFailure() {
-	failure := stats.Rejected
-	switch {
-	case x.requestMalformed:
+// recordFailure records a request that was not served, and returns the kind as which it counts.
+func (x *exchange) recordFailure(kind outcome.Kind) outcome.Kind {
+	x.recordShedding()
+	if x.requestMalformed {
 		x.c.front.MalformedRequests.Add(1)
-	case x.r.IsServerError(x.r.Response.Status):
-		failure = stats.ServerError
+		return outcome.Rejected
 	}
-	x.statsSeries.RecordFailure(failure)
+	// A long stream that began under the previous configuration says nothing about the watched one.
+	if w := x.c.front.locations.watch.Load(); w != nil && kind == outcome.Truncated && w.isEarlier(x) {
+		return outcome.Abandoned
+	}
+	return kind
 }
 
 // countFailedHandshake counts a TLS or QUIC handshake that failed with err.

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/internal/websocket"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
@@ -30,9 +29,7 @@ type eventStream struct {
 // the output of a language model, is not: its client would take a part for the whole.
 func (x *upstreamFetch) trackEventStream() {
 	header := &x.r.UpstreamHeader
-	contentType, _ := header.Get(request.HeaderContentType)
-	mediaType, _, _ := bytes.Cut(contentType, []byte(";"))
-	if !request.EqualFold(ascii.TrimSpace(mediaType), "text/event-stream") || x.r.MethodID != request.MethodGet {
+	if !x.isEventStream() || x.r.MethodID != request.MethodGet {
 		return
 	}
 	if x.statusLine.Status != http.StatusOK || x.fetcher.webSockets == nil || x.peerConn == nil {

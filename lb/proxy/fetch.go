@@ -8,7 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
@@ -89,7 +91,10 @@ type upstreamFetch struct {
 	firstBodyReadAt    int64 // monotonic time (wire.Now) of the first read of the response body, or 0
 	bodyDecoder        http1.BodyDecoder
 
-	canaryRelease          *CanaryRelease  // the canary release in progress for the location's upstream, or nil
+	canaryRelease          *CanaryRelease   // the canary release in progress for the location's upstream, or nil
+	canaryCounters         *canary.Counters // set once they have the response, as canaryKind with canaryLatency
+	canaryKind             outcome.Kind
+	canaryLatency          time.Duration
 	sticky                 *StickySettings // the target's sticky settings; nil without sticky sessions
 	stickyID               []byte          // the sticky ID that the request presented
 	healthCheckHeader      []byte          // the complete request header of a health check
@@ -214,10 +219,12 @@ func (x *upstreamFetch) rejectNoPeer(err error) request.Action {
 	status := cmp.Or(x.Target.UnavailableStatus, 502)
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
 		Addr: x.Target.Name, UpstreamStats: x.Target.Stats, Status: status, QueueTime: x.queueTime, ConnectTime: -1, HeaderTime: -1, ResponseTime: 0,
+		IsGRPC: x.fetcher.upstreamKind == config.KindGRPC, Outcome: outcome.Failed,
 	})
 	x.setLogURL(x.Target.Name)
 	if errors.Is(err, upstream.ErrClientGone) {
 		x.currentAttempt().Status = statusClientGone
+		x.currentAttempt().Outcome = outcome.Abandoned
 		x.lastFailure = &attemptFailure{
 			status:         statusClientGone,
 			causedByClient: true,
@@ -266,6 +273,7 @@ func (x *upstreamFetch) free() {
 	x.lastFailure = nil
 	x.cancelDialOrQueueWait = nil
 	x.canaryRelease = nil
+	x.canaryCounters = nil
 	x.stickyID = nil
 	x.uri = nil
 	x.healthCheckHeader = nil

@@ -151,7 +151,7 @@ func (x *upstreamFetch) completeAttempt() {
 	}
 	x.attemptEnded = true
 	x.connReusable = x.connReusable && x.proto.responseComplete(x)
-	x.recordSuccess("", false)
+	x.endUsedAttempt(endComplete, "")
 	x.releaseConn()
 }
 
@@ -168,7 +168,7 @@ func (x *upstreamFetch) Close() {
 	default:
 		x.attemptEnded = true
 		x.Now = wire.Now()
-		x.recordSuccess("", false)
+		x.endUsedAttempt(endByOthers, "")
 		x.discardConn()
 	}
 	x.free()

@@ -98,7 +98,7 @@ func (x *upstreamFetch) abortResponse(err error) error {
 	case x.clientAborted.Load() && !x.hasUploadAbortedClient():
 		return request.ErrClientClosed
 	case clientErr != nil:
-		x.endWithError(errorlog.Info, clientErr.Error())
+		x.endWithError(endByOthers, errorlog.Info, clientErr.Error())
 		return clientErr
 	case uploadErr != nil && (isInterrupted || x.hasUploadAbortedClient()):
 		err = uploadErr
@@ -107,13 +107,13 @@ func (x *upstreamFetch) abortResponse(err error) error {
 		return request.ErrClientClosed
 	}
 	f := x.classifyUpstreamError(err, phase)
-	x.endWithError(errorlog.Error, f.message)
+	x.endWithError(x.endOfError(f), errorlog.Error, f.message)
 	return &request.Error{Source: request.Upstream, Status: f.status, Reason: f.message}
 }
 
 // endWithError ends the upstream side of an exchange whose response has begun, and logs why. As in nginx, that does not count
-// toward max_fails. Only at level error does the response count as truncated by the upstream.
-func (x *upstreamFetch) endWithError(level errorlog.Level, message string) {
+// toward max_fails.
+func (x *upstreamFetch) endWithError(end responseEnd, level errorlog.Level, message string) {
 	a := x.currentAttempt()
 	a.ResponseTime = x.elapsed()
 	x.setLogURL(a.Addr)
@@ -122,5 +122,5 @@ func (x *upstreamFetch) endWithError(level errorlog.Level, message string) {
 	}
 	x.attemptEnded = true
 	x.discardConn()
-	x.recordSuccess(message, level == errorlog.Error)
+	x.endUsedAttempt(end, message)
 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -60,7 +61,7 @@ func (x *upstreamFetch) abandonAttempt() (upstream.AttemptOutcome, connpool.Retr
 	x.discardConn()
 	x.notifyAttemptEnded("")
 	x.r.Attempts = x.r.Attempts[:len(x.r.Attempts)-1]
-	return upstream.AttemptOutcome{Now: x.Now, HeaderTime: -1, RetriedButPeerOK: true}, connpool.GiveUp
+	return upstream.AttemptOutcome{Now: x.Now, Kind: outcome.Abandoned, HeaderTime: -1, RetriedButPeerOK: true}, connpool.GiveUp
 }
 
 // restartAtStickyPeer runs the attempts again after abandonAttempt.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/connpool"
@@ -112,17 +113,19 @@ func (x *upstreamFetch) canarySideOfStickySession() (side canary.Side, found boo
 	return canary.Stable, false
 }
 
-// recordCanaryResult adds a request to the counters of the stable or canary upstream; its attempts began at start and ended
-// with err. If the client gave up, its waiting time counts as the latency, so that a hanging upstream is detected.
+// recordCanaryResult adds a request to the counters of the stable or canary upstream; its attempts began at start and ended with err.
+// A response may last for any time, so it counts from its header, and endUsedAttempt revises that. If the client gave up, its waiting
+// time counts as the latency, so that a hanging upstream is detected.
 func (x *upstreamFetch) recordCanaryResult(c *canary.Counters, start int64, err error) {
 	switch {
-	case err == nil && x.statusLine.Status < 400:
-		c.Record(false, time.Duration(x.Now-start))
-	case err == nil && !x.r.IsServerError(x.statusLine.Status):
-		c.RecordRejection(time.Duration(x.Now - start))
+	case err == nil:
+		x.canaryCounters = c
+		x.canaryKind = outcome.Classify(outcome.Attempt{Status: x.statusLine.Status, IsGetOrHead: x.r.MethodID.IsGetOrHead()})
+		x.canaryLatency = time.Duration(x.Now - start)
+		c.Record(x.canaryKind, x.canaryLatency)
 	case errors.Is(err, upstream.ErrClientGone), err == connpool.ErrAttemptsExhausted && x.lastFailure.causedByClient:
-		c.Record(false, time.Duration(wire.Now()-start))
+		c.Record(outcome.Abandoned, time.Duration(wire.Now()-start))
 	default:
-		c.Record(true, 0)
+		c.Record(outcome.Failed, 0)
 	}
 }

@@ -28,6 +28,7 @@ type attemptFailure struct {
 	unprocessedByPeer bool
 	resetByPeer       bool // the peer has reset the HTTP/2 stream, and not sent GOAWAY
 	refusedRepeatedly bool // the peer has reset the stream as unprocessed as often as weir sends a request to one peer
+	isRetriedStatus   bool // the peer has responded with a status that proxy_next_upstream lists
 	isLocalError      bool // local error, such as resource exhaustion; not the peer's fault
 	causedByClient    bool // client disconnect or bad request body; not the peer's fault
 }
@@ -132,7 +133,7 @@ func (x *upstreamFetch) checkRetryableStatus() *attemptFailure {
 	if kind == 0 || !x.mayRetry(kind) || !x.CanRetry() {
 		return nil
 	}
-	return &attemptFailure{retryCondition: kind, status: x.statusLine.Status}
+	return &attemptFailure{retryCondition: kind, status: x.statusLine.Status, isRetriedStatus: true}
 }
 
 // failAttempt ends a failed attempt and decides whether to retry.
@@ -157,11 +158,13 @@ func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome,
 	if !f.causedByClient && !f.isLocalError && x.mayRetry(f.retryCondition) {
 		decision = connpool.Retry
 	}
-	return upstream.AttemptOutcome{
+	o := upstream.AttemptOutcome{
 		Now: x.Now, Status: a.Status, HeaderTime: -1, ResponseTime: a.ResponseTime,
 		BytesSent: a.BytesSent, BytesReceived: a.BytesReceived, RetriedButPeerOK: next, Failed: !next && !f.causedByClient && !f.isLocalError,
 		Unreachable: x.errorLogPhase == phaseConnecting || x.errorLogPhase == phaseHandshaking,
-	}, decision
+	}
+	x.classify(&o, x.failureFacts(f))
+	return o, decision
 }
 
 // PeerDisabled implements connpool.Attempter.
@@ -187,19 +190,23 @@ func (x *upstreamFetch) countUploadedBytes(u *bodyUpload) {
 	}
 }
 
-// recordSuccess ends an attempt whose response was used, and releases its peer. x.Now must be the arrival time of the
+// endUsedAttempt ends an attempt whose response was used, and releases its peer. x.Now must be the arrival time of the
 // response's last byte. problem describes an error that left the body incomplete, or is empty.
-func (x *upstreamFetch) recordSuccess(problem string, isTruncatedByPeer bool) {
+func (x *upstreamFetch) endUsedAttempt(end responseEnd, problem string) {
 	x.saveStickyPeerAfterResponse()
 	a := x.currentAttempt()
 	a.ResponseTime = time.Duration(x.Now - x.AttemptStart)
 	x.countUploadedBytes(x.body.upload)
 	x.notifyAttemptEnded(problem)
-	x.EndAttempt(upstream.AttemptOutcome{
+	o := upstream.AttemptOutcome{
 		Now: x.Now, Status: a.Status, HeaderTime: max(a.HeaderTime, 0), ResponseTime: a.ResponseTime,
 		BytesSent: a.BytesSent, BytesReceived: a.BytesReceived,
-		Truncated: isTruncatedByPeer,
-	})
+	}
+	x.classify(&o, x.responseFacts(end))
+	if x.canaryCounters != nil {
+		x.canaryCounters.Revise(x.canaryKind, o.Kind, x.canaryLatency)
+	}
+	x.EndAttempt(o)
 }
 
 func (x *upstreamFetch) notifyAttemptEnded(problem string) {

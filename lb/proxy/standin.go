@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/cgi"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
@@ -30,7 +31,7 @@ func (x *upstreamFetch) attemptDryRun(peer *upstream.Peer) (upstream.AttemptOutc
 		}
 		x.r.LogError(errorlog.Error, x.lastFailure.message)
 	}
-	return upstream.AttemptOutcome{Now: x.Now, HeaderTime: -1}, connpool.GiveUp
+	return upstream.AttemptOutcome{Now: x.Now, Kind: outcome.Abandoned, HeaderTime: -1}, connpool.GiveUp
 }
 
 // standInProtocol implements upstreamProtocol without a connection: it records one request, and responds as the test says.

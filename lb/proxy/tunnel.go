@@ -137,7 +137,12 @@ func (x *upstreamFetch) endTunnel(client request.DuplexTunnel, relay *wire.Relay
 		x.conn.SendReset()
 	}
 	response.Aborted = !isHTTP1 // the stream is reset after the data that it has queued
-	x.endWithError(describeTunnelError(relay))
+	level, message := describeTunnelError(relay)
+	end := endByOthers
+	if level == errorlog.Error {
+		end = endByServer
+	}
+	x.endWithError(end, level, message)
 	if mustReset && isHTTP1 {
 		if relay.ErrAtServer && relay.Client != nil {
 			relay.Client.AwaitDelivery(deliveryTimeout)

@@ -50,6 +50,9 @@ func (v MethodID) IsSafe() bool {
 	return v == MethodGet || v == MethodHead || v == MethodOptions || v == MethodTrace
 }
 
+// IsGetOrHead reports whether every server must implement the method.
+func (v MethodID) IsGetOrHead() bool { return v == MethodGet || v == MethodHead }
+
 // IsIdempotent reports whether a request that has already been sent may be retried on another peer without
 // `non_idempotent`.
 func (v MethodID) IsIdempotent() bool { return v != MethodPost && v != MethodLock && v != MethodPatch }

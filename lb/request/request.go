@@ -9,6 +9,7 @@ import (
 	"github.com/lestrrat-go/strftime"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/stats"
@@ -237,11 +238,13 @@ type Attempt struct {
 	BodyWaitTime          time.Duration // how long weir has waited for the body; without the time in which a slow client held it up
 	BytesSent             int64         // bytes sent to and received from the peer
 	BytesReceived         int64
-	BodyBytesReceived     int64  // body bytes received
-	AfterInternalRedirect bool   // an internal redirect occurred since the previous attempt
-	IsBackup              bool   // the peer is a backup server; set only for HTTP
-	EndedByClient         bool   // the client has caused Error
-	Error                 string // the error log's message, if the attempt has ended without a complete response
+	BodyBytesReceived     int64 // body bytes received
+	AfterInternalRedirect bool  // an internal redirect occurred since the previous attempt
+	IsBackup              bool  // the peer is a backup server; set only for HTTP
+	EndedByClient         bool  // the client has caused Error
+	IsGRPC                bool
+	Outcome               outcome.Kind // set only for HTTP
+	Error                 string       // the error log's message if the response is missing or incomplete, or the gRPC error
 
 	UpstreamStats *stats.Series // the upstream's statistics; nil for an upstream that is not named in the configuration
 }

@@ -2,15 +2,17 @@ package request
 
 import (
 	"slices"
+	"strconv"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/stats"
 )
 
 // RecordStats counts a finished request or stream session in the statistics series s and in those of the upstreams that
 // it tried. elapsed is its total duration since r.Start. A negative latency is left out of the histogram.
-func (r *Request) RecordStats(s *stats.Series, elapsed, latency time.Duration) {
+func (r *Request) RecordStats(s *stats.Series, kind outcome.Kind, elapsed, latency time.Duration) {
 	upstreams := make([]*stats.Series, 0, 4)
 	for i := range r.Attempts {
 		if u := r.Attempts[i].UpstreamStats; u != nil && !slices.Contains(upstreams, u) {
@@ -20,7 +22,7 @@ func (r *Request) RecordStats(s *stats.Series, elapsed, latency time.Duration) {
 	s.Record(&stats.RequestResult{
 		Status: r.Response.Status, BytesReceived: r.BytesReceived(), BytesSent: r.Response.BytesSent, Latency: latency,
 		EndUnixSec: r.Start.Unix() + int64(elapsed/time.Second), ClientAddr: r.ClientAddrText, RequestTarget: r.URI(), UpstreamsTried: upstreams,
-		IsLimited: r.Response.Status >= 500 && r.isLimited(),
+		IsLimited: r.Response.Status >= 500 && r.isLimited(), Outcome: kind,
 	})
 }
 
@@ -36,13 +38,37 @@ func (r *Request) isLimited() bool {
 	return stats.IsError(r.Response.Status)
 }
 
-// IsServerError reports whether status, as the response to this request, is the server's fault. Any client can provoke a
-// 501 with an unusual method, so that counts only for the methods that every server must implement (RFC 9110, 9.1).
-func (r *Request) IsServerError(status int) bool {
-	if status == 501 {
-		return r.MethodID == MethodGet || r.MethodID == MethodHead
+// Outcome returns how an HTTP request has ended for its client, after all retries.
+func (r *Request) Outcome() outcome.Kind {
+	kind := outcome.Classify(outcome.Attempt{Status: r.Response.Status, IsGetOrHead: r.MethodID.IsGetOrHead()})
+	if kind != outcome.Served {
+		return kind
 	}
-	return status >= 500
+	if n := len(r.Attempts); n > 0 && r.Attempts[n-1].Outcome != outcome.Served {
+		// The HTTP status of a gRPC call tells nothing. Otherwise, error_page or a cache may have replaced the failed response.
+		last := &r.Attempts[n-1]
+		isCutOff := last.Outcome == outcome.Truncated && r.Response.Aborted && !r.IsTunnel()
+		if last.IsGRPC || isCutOff {
+			return last.Outcome
+		}
+	}
+	if r.Response.Aborted {
+		return outcome.Abandoned
+	}
+	return outcome.Served
+}
+
+// UpstreamGRPCStatus returns the gRPC status code of the upstream's response, once that has ended.
+func (r *Request) UpstreamGRPCStatus() (code int, found bool) {
+	value, found := r.UpstreamTrailers.Find([]byte("grpc-status"))
+	if !found { // a call that fails immediately has a trailers-only response
+		value, found = r.UpstreamHeader.Find([]byte("grpc-status"))
+	}
+	if !found {
+		return 0, false
+	}
+	code, err := strconv.Atoi(string(value))
+	return code, err == nil
 }
 
 // BytesReceived returns the number of bytes read from the client ($request_length).

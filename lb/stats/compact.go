@@ -14,6 +14,7 @@ type CompactCounts struct {
 	FailedAttempts uint64         `json:"failed_attempts" wire:"FailedAttempts"`
 	Latency        CompactLatency `json:"latency" wire:"Latency"`
 	Limited        uint64         `json:"limited,omitempty" wire:"Limited"`
+	Exceptions     Exceptions     `json:"exceptions,omitzero"`
 }
 
 // CompactLatency holds the latencies of CompactCounts. Histogram may be missing, as in the older parts of the history.
@@ -29,6 +30,9 @@ func (c *CompactCounts) Requests() uint64 { return sum(c.Classes[:]) }
 // Errors returns the number of 5xx responses.
 func (c *CompactCounts) Errors() uint64 { return c.Classes[5] }
 
+// Failed returns the number of requests that are outcome.Failed.
+func (c *CompactCounts) Failed() uint64 { return c.Exceptions.failed(c.Errors()) }
+
 // Compact returns c in the form for storing and sending.
 func (c *Counts) Compact() CompactCounts {
 	return CompactCounts{
@@ -37,6 +41,7 @@ func (c *Counts) Compact() CompactCounts {
 		Sent:           c.Sent,
 		FailedAttempts: c.FailedAttempts,
 		Limited:        c.Limited,
+		Exceptions:     c.Exceptions,
 		Latency:        CompactLatency{Buckets: c.Latency.Coarse(), SumMicros: c.LatencySumMicros, Histogram: c.Latency.Encode()},
 	}
 }
@@ -54,6 +59,7 @@ func (c *CompactCounts) expandInto(counts *Counts) {
 	counts.Sent = c.Sent
 	counts.FailedAttempts = c.FailedAttempts
 	counts.Limited = c.Limited
+	counts.Exceptions = c.Exceptions
 	counts.LatencySumMicros = c.Latency.SumMicros
 	if counts.Latency.Decode(c.Latency.Histogram) {
 		return
@@ -92,9 +98,12 @@ func (p packedCounts) unpack() (c Counts) {
 }
 
 // counterFields returns the fields of c other than the histogram.
-func (c *Counts) counterFields() [11]*uint64 {
+func (c *Counts) counterFields() [15]*uint64 {
 	k := &c.Classes
-	return [...]*uint64{&k[0], &k[1], &k[2], &k[3], &k[4], &k[5], &c.Received, &c.Sent, &c.FailedAttempts, &c.LatencySumMicros, &c.Limited}
+	return [...]*uint64{
+		&k[0], &k[1], &k[2], &k[3], &k[4], &k[5], &c.Received, &c.Sent, &c.FailedAttempts, &c.LatencySumMicros, &c.Limited,
+		&c.Exceptions.Truncated, &c.Exceptions.GRPCErrors, &c.Exceptions.GRPCRejections, &c.Exceptions.Provoked,
+	}
 }
 
 // Encode returns the buckets of h as varints, up to the last one that has samples. A run of empty buckets is written as

@@ -1,6 +1,10 @@
 package stats
 
-import "math"
+import (
+	"math"
+
+	"github.com/weir-lb/weir/internal/outcome"
+)
 
 // Counts holds the cumulative request counters of one server, location or upstream, or of the total. It takes 2 KB, so
 // anything that keeps many of them uses CompactCounts.
@@ -15,7 +19,45 @@ type Counts struct {
 	LatencySumMicros uint64 // a time.Duration would overflow within weeks on a busy cluster
 	Latency          Histogram
 	Limited          uint64 // the part of the 5xx responses with which limit_req or limit_conn rejected a request
+	Exceptions       Exceptions
 }
+
+// Exceptions counts the requests whose outcome differs from what their status class suggests.
+type Exceptions struct {
+	Truncated      uint64 `json:"truncated,omitempty"`
+	GRPCErrors     uint64 `json:"grpc_errors,omitempty"`     // calls that failed without a 5xx status
+	GRPCRejections uint64 `json:"grpc_rejections,omitempty"` // calls that were rejected without a 4xx status
+	Provoked       uint64 `json:"provoked,omitempty"`        // 5xx responses that any client can provoke
+}
+
+// exceptionsOf returns what one request adds to Exceptions.
+func exceptionsOf(status int, kind outcome.Kind) (e Exceptions) {
+	switch {
+	case kind == outcome.Truncated:
+		e.Truncated = 1
+	case kind == outcome.Failed && status < 500:
+		e.GRPCErrors = 1
+	case kind == outcome.Rejected && status < 400:
+		e.GRPCRejections = 1
+	case kind == outcome.Rejected && IsError(status):
+		e.Provoked = 1
+	}
+	return e
+}
+
+func (e *Exceptions) combine(o *Exceptions, f func(a, b uint64) uint64) {
+	e.Truncated = f(e.Truncated, o.Truncated)
+	e.GRPCErrors = f(e.GRPCErrors, o.GRPCErrors)
+	e.GRPCRejections = f(e.GRPCRejections, o.GRPCRejections)
+	e.Provoked = f(e.Provoked, o.Provoked)
+}
+
+// failed returns the number of requests that are outcome.Failed, given that of 5xx responses.
+func (e *Exceptions) failed(responses5xx uint64) uint64 {
+	return responses5xx - min(responses5xx, e.Provoked) + e.GRPCErrors
+}
+
+func add(a, b uint64) uint64 { return a + b }
 
 // IsError reports whether a response status counts as an error in the statistics, that is, whether it is 5xx.
 func IsError(status int) bool { return status/100 == 5 }
@@ -26,12 +68,20 @@ func (c *Counts) Requests() uint64 { return sum(c.Classes[:]) }
 // Errors returns the number of 5xx responses.
 func (c *Counts) Errors() uint64 { return c.Classes[5] }
 
+// Sample returns the outcomes of the requests.
+func (c *Counts) Sample() outcome.Sample {
+	e := &c.Exceptions
+	s := outcome.SampleOf(c.Requests(), e.failed(c.Errors())+e.Truncated, c.Classes[4]+e.GRPCRejections+e.Provoked)
+	s.Truncated = e.Truncated
+	return s
+}
+
 // IsZero reports whether nothing has been counted.
 func (c *Counts) IsZero() bool { return c.Requests() == 0 && c.FailedAttempts == 0 }
 
 // Add adds o to c.
 func (c *Counts) Add(o *Counts) {
-	c.combineCounters(o, func(a, b uint64) uint64 { return a + b })
+	c.combineCounters(o, add)
 	c.Latency.Add(&o.Latency)
 }
 
@@ -49,6 +99,7 @@ func (c *Counts) combineCounters(o *Counts, f func(a, b uint64) uint64) {
 	c.Sent = f(c.Sent, o.Sent)
 	c.FailedAttempts = f(c.FailedAttempts, o.FailedAttempts)
 	c.Limited = f(c.Limited, o.Limited)
+	c.Exceptions.combine(&o.Exceptions, f)
 	c.LatencySumMicros = f(c.LatencySumMicros, o.LatencySumMicros)
 }
 
@@ -66,6 +117,7 @@ type counters struct {
 	failedAttempts   uint64
 	latencySumMicros uint64
 	limited          uint64
+	exceptions       Exceptions
 }
 
 // seriesCounts is the form in which a Series keeps its Counts: with only the range of buckets that has been used, which
@@ -86,6 +138,7 @@ func addCounts[T uint8 | uint64](s *seriesCounts, c *counters, buckets []T) {
 	s.sent += c.sent
 	s.failedAttempts += c.failedAttempts
 	s.limited += c.limited
+	s.exceptions.combine(&c.exceptions, add)
 	s.latencySumMicros += c.latencySumMicros
 	for i, n := range buckets {
 		if n > 0 {
@@ -136,6 +189,7 @@ func (s *seriesCounts) expand() (c Counts) {
 	c.Sent = s.sent
 	c.FailedAttempts = s.failedAttempts
 	c.Limited = s.limited
+	c.Exceptions = s.exceptions
 	c.LatencySumMicros = s.latencySumMicros
 	if s.overflow != nil {
 		c.Latency = *s.overflow

@@ -1,36 +1,30 @@
 package stats
 
-// Failure says why a client was not served. Unlike the status class, it tells what only a server can cause from what any
-// client can provoke.
-type Failure uint8
+import "github.com/weir-lb/weir/internal/outcome"
 
-const (
-	// ServerError is a failure of weir or of an upstream server.
-	ServerError Failure = iota
-	// Rejected is a failure that either side may have caused: a 4xx status, a malformed request, or a connection that was
-	// closed before the response was complete.
-	Rejected
-	numFailures
-)
-
-// RecordFailure counts the failure of a request or session of s, which Record counts too.
-func (s *Series) RecordFailure(f Failure) {
-	h := s.collector.acquireShard()
-	defer s.collector.releaseShard(h)
-	h.failuresOf(s.Protocol)[f]++
+// recordFailure counts a request or session of s that was not served.
+func (h *counterShard) recordFailure(s *Series, r *RequestResult) {
+	failures := h.failuresOf(s.Protocol)
+	*failures = failures.Plus(r.Outcome.Times(1))
+	e := exceptionsOf(r.Status, r.Outcome)
+	if e == (Exceptions{}) || s.Protocol == "stream" { // a failed handshake has status 500 whoever has caused it
+		return
+	}
+	for to := s; to != nil; to = to.parent {
+		h.countsOf(to).exceptions.combine(&e, add)
+	}
+	for _, to := range r.UpstreamsTried {
+		h.countsOf(to).exceptions.combine(&e, add)
+	}
 }
 
-// Failures returns the number of failures of all "http" requests or all "stream" sessions of this process, by Failure.
-func (c *Collector) Failures(protocol string) (total [numFailures]uint64) {
-	c.eachShard(func(h *counterShard) {
-		for f, n := range h.failuresOf(protocol) {
-			total[f] += n
-		}
-	})
+// Failures returns the "http" requests or the "stream" sessions of this process that were not served.
+func (c *Collector) Failures(protocol string) (total outcome.Sample) {
+	c.eachShard(func(h *counterShard) { total = total.Plus(*h.failuresOf(protocol)) })
 	return total
 }
 
-func (h *counterShard) failuresOf(protocol string) *[numFailures]uint64 {
+func (h *counterShard) failuresOf(protocol string) *outcome.Sample {
 	if protocol == "stream" {
 		return &h.streamFailures
 	}

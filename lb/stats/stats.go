@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/worklist"
 )
 
@@ -96,7 +97,7 @@ type counterShard struct {
 	seriesCache [len(Kinds) * cacheSlotsPerKind]seriesCacheSlot
 	topKTables  topKTables
 
-	httpFailures, streamFailures [numFailures]uint64
+	httpFailures, streamFailures outcome.Sample
 }
 
 type seriesCacheSlot struct {
@@ -186,6 +187,7 @@ func (h *counterShard) withLock(f func(*counterShard)) {
 // RequestResult describes a finished request or stream session.
 type RequestResult struct {
 	Status                   int
+	Outcome                  outcome.Kind
 	BytesReceived, BytesSent int64
 	Latency                  time.Duration // negative if no latency was measured
 	EndUnixSec               int64         // Unix time in seconds
@@ -212,6 +214,9 @@ func (s *Series) Record(r *RequestResult) {
 		for to := s; to != nil; to = to.parent {
 			h.countsOf(to).limited++
 		}
+	}
+	if r.Outcome != outcome.Served {
+		h.recordFailure(s, r)
 	}
 	for to := s; to != nil; to = to.parent {
 		h.add(to, &d)
@@ -348,6 +353,7 @@ func (s *Series) Import(compact *CompactCounts, shared bool) {
 		failedAttempts:   c.FailedAttempts,
 		latencySumMicros: c.LatencySumMicros,
 		limited:          c.Limited,
+		exceptions:       c.Exceptions,
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

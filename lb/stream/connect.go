@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
@@ -79,7 +80,7 @@ func (x *session) Pick() (peer *upstream.Peer, err error) {
 func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connpool.RetryDecision) {
 	r := &x.r
 	if r.Explanation != nil { // a dry run picks a peer but does not connect to it
-		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connpool.GiveUp
+		return upstream.AttemptOutcome{Now: x.attempts.Now, Kind: outcome.Abandoned, HeaderTime: -1}, connpool.GiveUp
 	}
 	r.Attempts = append(r.Attempts, request.Attempt{
 		Addr:          p.AddrText,
@@ -96,11 +97,12 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connpool.R
 	}
 	x.attempts.Now = wire.Now()
 	if r.EvalFailed() { // a failed variable evaluation does not count against the upstream server
-		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connpool.GiveUp
+		return upstream.AttemptOutcome{Now: x.attempts.Now, Kind: outcome.Abandoned, HeaderTime: -1}, connpool.GiveUp
 	}
 	elapsed := time.Duration(x.attempts.Now - x.attempts.AttemptStart)
 	if err == nil {
 		a.ConnectTime = elapsed
+		x.attempts.PickArgs.CountSession()
 		x.route.peer = p
 		x.route.validatedAgainstPool = x.attempts.Pool
 		if x.attempts.Pool.TimeMetric() == config.LeastTimeConnect {
@@ -118,7 +120,13 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connpool.R
 	if x.server.Conf.Stream.NextUpstream {
 		decision = connpool.Retry
 	}
-	return upstream.AttemptOutcome{Now: x.attempts.Now, Failed: !connpool.IsResourceError(err), HeaderTime: -1, ResponseTime: elapsed}, decision
+	return endedByError(x.attempts.Now, elapsed, !connpool.IsResourceError(err)), decision
+}
+
+// endedByError returns the outcome of an attempt that an error of the peer or of this host has ended.
+func endedByError(now int64, elapsed time.Duration, isPeerError bool) upstream.AttemptOutcome {
+	kind := outcome.Classify(outcome.Attempt{IsBrokenByServer: isPeerError})
+	return upstream.AttemptOutcome{Now: now, Kind: kind, Failed: isPeerError, HeaderTime: -1, ResponseTime: elapsed}
 }
 
 // dialUnlessLoop connects to peer p, unless weir keeps proxying the session to itself.

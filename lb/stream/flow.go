@@ -213,7 +213,7 @@ func (x *udpFlow) recordFailure(cause error) {
 	x.mustReleasePeer = false
 	// EAGAIN and EADDRINUSE mean that this host is out of local ports.
 	localErr := connpool.IsResourceError(cause) || errors.Is(cause, syscall.EAGAIN) || errors.Is(cause, syscall.EADDRINUSE)
-	if x.attempts.EndAttempt(upstream.AttemptOutcome{Now: wire.Now(), Failed: !localErr, HeaderTime: -1, ResponseTime: a.ResponseTime}) {
+	if x.attempts.EndAttempt(endedByError(wire.Now(), a.ResponseTime, !localErr)) {
 		x.PeerDisabled()
 	}
 }

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
-	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -111,10 +111,7 @@ func (x *session) recordStatsAndLog(status int) {
 		x.server.StatusZone.RecordRequest(r.Conn.Number, done)
 	}
 	if r.Explanation == nil {
-		r.RecordStats(x.server.DefaultLocation.Stats, time.Since(r.Start), x.connectTime())
-		if status != 200 || r.Response.BytesSent == 0 {
-			x.countIfFailed(status)
-		}
+		r.RecordStats(x.server.DefaultLocation.Stats, x.outcome(status), time.Since(r.Start), x.connectTime())
 		if r.Refusal.Status != 0 && x.streams.traceRefusal != nil {
 			x.streams.traceRefusal(r, x.server.DefaultLocation.Stats)
 		}
@@ -124,16 +121,14 @@ func (x *session) recordStatsAndLog(status int) {
 	x.release()
 }
 
-// countIfFailed counts a session that has an error status or got no response. A failed handshake has status 500 even if the
-// client sent garbage; the handshake counters tell whose fault it was.
-func (x *session) countIfFailed(status int) {
-	series := x.server.DefaultLocation.Stats
-	switch {
-	case status >= 500 && !x.handshakeFailed:
-		series.RecordFailure(stats.ServerError)
-	case status != 200 || !x.r.IsUDPSession: // many UDP protocols have no responses
-		series.RecordFailure(stats.Rejected)
+// outcome returns how the session has ended for its client. A failed handshake has status 500 even if the client sent garbage; the
+// handshake counters tell whose fault it was.
+func (x *session) outcome(status int) outcome.Kind {
+	isEmpty := x.r.Response.BytesSent == 0 && !x.r.IsUDPSession // many UDP protocols have no responses
+	if x.handshakeFailed || (status == 200 && isEmpty) {
+		return outcome.Rejected
 	}
+	return outcome.Classify(outcome.Attempt{Status: status})
 }
 
 // connectTime returns the time that it took to connect to a peer, including failed attempts, or -1 without attempts.

@@ -7,39 +7,51 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
-// statusClientGone is the status of an attempt whose client has disconnected before the response header.
-const statusClientGone = 499
-
-// countActivity counts an attempt for the next TakeActivity. The lock must be held.
-func (p *Peer) countActivity(o *AttemptOutcome) {
-	c := &p.record.counters.recent
-	if c.Attempts == 0 {
+// updateOutcomes returns the peer's counts for a change, which the next TakeActivity reports. The lock must be held.
+func (p *Peer) updateOutcomes() *outcome.Counts {
+	c := p.record.counters
+	if !c.hasUnreportedOutcomes {
+		c.hasUnreportedOutcomes = true
 		p.poolState.markActive()
 	}
-	c.Attempts++
-	switch {
-	case o.Failed || o.Truncated:
+	return &c.Outcomes
+}
+
+// countOutcome counts an attempt that has ended. The lock must be held.
+func (p *Peer) countOutcome(a *PickArgs, o *AttemptOutcome) {
+	c := p.updateOutcomes()
+	if a.isCountedAsServed {
+		a.isCountedAsServed = false
+		c.Revise(o.Kind)
+	} else {
+		c.Record(o.Kind)
+	}
+	if o.Failed {
 		c.Failures++
-		c.Errors++
-	case o.Status >= 500 && o.Status != 501:
-		c.Errors++
-	case o.Status == statusClientGone:
-		c.Abandoned++
 	}
-	if o.ResponseTime <= activity.SlowBounds[0] || o.Status == 0 { // a stream session has no status, and may last for any time
-		return
+	if o.IsUnavailable {
+		c.Unavailable++
 	}
-	wait := o.HeaderTime
-	if wait < 0 {
-		wait = o.ResponseTime
+	wait := o.ResponseTime
+	if o.HeaderTime >= 0 {
+		c.RecordLatency(o.ResponseTime)
+		wait = o.HeaderTime
 	}
-	for i, bound := range activity.SlowBounds {
-		if wait > bound {
-			c.Slow[i]++
-		}
+	if o.Status != 0 { // a stream session has no status, and may last for any time
+		c.RecordWait(wait)
 	}
+}
+
+// CountSession counts the attempt of a stream session that has begun. Release corrects that if it fails.
+func (a *PickArgs) CountSession() {
+	p := a.pickedPeer
+	p.poolState.mu.Lock()
+	defer p.poolState.mu.Unlock()
+	p.updateOutcomes().Record(outcome.Served)
+	a.isCountedAsServed = true
 }
 
 // CountDroppedRequest records that the picked peer has received the request on a keepalive connection, and closed that. The attempt
@@ -48,8 +60,22 @@ func (a *PickArgs) CountDroppedRequest() {
 	if p := a.pickedPeer; p != nil {
 		p.poolState.mu.Lock()
 		defer p.poolState.mu.Unlock()
-		p.countActivity(&AttemptOutcome{Failed: true})
+		c := p.updateOutcomes()
+		c.Record(outcome.Failed)
+		c.Failures++
 	}
+}
+
+// OutcomesByAddr returns the cumulative counts of the primary peers.
+func (p *Pool) OutcomesByAddr() map[string]outcome.Counts {
+	all := make(map[string]outcome.Counts, len(p.primary.peers))
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	for i, r := range p.primary.records {
+		addr := p.primary.peers[i].AddrText
+		all[addr] = all[addr].Plus(r.readCounters().Outcomes)
+	}
+	return all
 }
 
 func (s *sharedPoolState) markActive() {
@@ -121,9 +147,10 @@ func (p *Pool) takeActivity(now int64) activity.Upstream {
 	p.shared.rejection = activity.NotRejected
 	for _, g := range p.groups() {
 		for i, r := range g.records {
-			if c := r.counters; c != nil && c.recent.Attempts > 0 {
-				a.Servers = append(a.Servers, activity.Server{Addr: g.peers[i].AddrText, Counts: c.recent})
-				c.recent = activity.Counts{}
+			if c := r.counters; c != nil && c.hasUnreportedOutcomes {
+				a.Servers = append(a.Servers, activity.Server{Addr: g.peers[i].AddrText, Counts: c.Outcomes.Since(c.reportedOutcomes)})
+				c.reportedOutcomes = c.Outcomes
+				c.hasUnreportedOutcomes = false
 			}
 		}
 	}

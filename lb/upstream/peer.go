@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
 // Addr is a peer's address: an IP address and port, or a Unix socket if Path is set.
@@ -112,7 +112,7 @@ type peerRecord struct {
 	loadCache            *peerLoadCache // load cache of the active group that contains the peer
 	shared               *sharedPeer    // nil without Config.SharesLoad
 	indexInGroup         int32
-	counters             *peerCounters // nil until a peer of its group is picked; they take twice as much memory as the other fields
+	counters             *peerCounters // nil until a peer of its group is picked; they take far more memory than the other fields
 	failure              *peerFailure  // nil unless the upstream is sticky and the peer fails
 	sticky               *stickyRecord // nil until it is needed
 }
@@ -149,9 +149,8 @@ type peerIdentity struct {
 type peerCounters struct {
 	Requests  uint64
 	Responses responseCounts
-	Latencies [len(latencyBounds) + 1]uint64
-	Latency   time.Duration // sum of the times counted in Latencies
-	Connect   int64         // Connect and FirstByte are a stream peer's average connect and first-byte times (moving averages, in ms)
+	Outcomes  outcome.Counts
+	Connect   int64 // Connect and FirstByte are a stream peer's average connect and first-byte times (moving averages, in ms)
 	FirstByte int64
 	Sent      uint64
 	Received  uint64
@@ -163,7 +162,12 @@ type peerCounters struct {
 	Selected  int64 // when the peer was last picked, in ns
 	Released  int64 // when its last attempt ended, in ns, or 0
 
-	recent activity.Counts // since Table.TakeActivity; not serialized
+	// COMPAT(0.3.0): a process of that release has the latencies of Outcomes here. They are set only in a SavedPeer.
+	Latencies *outcome.Histogram
+	Latency   time.Duration
+
+	reportedOutcomes      outcome.Counts // at the last Table.TakeActivity; not serialized
+	hasUnreportedOutcomes bool
 }
 
 // isEmpty reports whether nothing has been counted since the start or the last reset.

@@ -32,6 +32,7 @@ type PickArgs struct {
 	boundAt                  int64 // the time of Pool.BindSticky, in Unix seconds
 	triedStickyBackupPlusOne int32 // 1 + index of the sticky backup peer that was tried before the primary peers were exhausted, or 0
 	countedAsInflight        bool  // this attempt counts as in flight for least_time
+	isCountedAsServed        bool  // see CountSession
 	peerHadFailures          bool  // the peer had failures when it was picked; see Pool.RecordAttemptAccepted
 	countedStickyMiss        bool  // the request has been counted as one that did not get its sticky server
 	stickyMissCause          stickymiss.Cause

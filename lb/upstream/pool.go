@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/sticky"
 )
 
@@ -147,13 +148,15 @@ type peerGroup struct {
 type AttemptOutcome struct {
 	// Now is when the attempt ended, on the same clock as PickArgs.Now.
 	Now int64
+	// Kind is what the status, outlier detection and rolls count. It has no effect on balancing.
+	Kind outcome.Kind
+	// IsUnavailable means that the peer has responded with 503 or its gRPC equivalent, as one that is starting does.
+	IsUnavailable bool
 	// Failed means that the attempt counts toward max_fails.
 	Failed bool
 	// RetriedButPeerOK means that the request is retried on another peer although this one did not fail, as with
 	// proxy_next_upstream http_403 and http_404.
 	RetriedButPeerOK bool
-	// Truncated means that the peer did not complete its response, which does not count toward max_fails.
-	Truncated bool
 	// Unreachable means that the attempt could not connect.
 	Unreachable bool
 	// Status is the response status code, or 0 if there was none.

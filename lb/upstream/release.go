@@ -25,8 +25,8 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 		a.countedAsInflight = false
 		r.inflight.removeRequest(o.ResponseTime, o.Now)
 	}
-	r.countOutcome(&o)
-	peer.countActivity(&o)
+	r.updateCounters(&o)
+	peer.countOutcome(a, &o)
 	r.updateAverageTimes(&p.methodConfig, &o)
 	r.hotState.activeConns--
 	peer.poolState.queue.notify(peer.poolState.queue.first)
@@ -88,14 +88,10 @@ func (p *Peer) recordFailure(t int64) bool {
 	return h.fails == s.maxFails || probe
 }
 
-func (r *peerRecord) countOutcome(o *AttemptOutcome) {
+func (r *peerRecord) updateCounters(o *AttemptOutcome) {
 	c := r.counters
 	c.Released = max(c.Released, o.Now)
 	c.Responses.add(o.Status)
-	if o.HeaderTime >= 0 {
-		c.Latencies[latencyBucket(o.ResponseTime)]++
-		c.Latency += o.ResponseTime
-	}
 	if o.ConnectTime > 0 {
 		c.Connect = movingAverage(c.Connect, o.ConnectTime.Milliseconds())
 	}

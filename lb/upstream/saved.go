@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/stickymiss"
 )
 
@@ -63,6 +64,8 @@ func (u *Upstream) Save(epoch int64) SavedUpstream {
 			Counters: *r.readCounters(),
 		}
 		known.Counters.Responses.More = slices.Clone(known.Counters.Responses.More) // copy the slice, because active requests keep updating the original
+		known.Counters.Latencies = new(known.Counters.Outcomes.Latencies)
+		known.Counters.Latency = known.Counters.Outcomes.TotalLatency()
 		known.shiftTimes(timeUnset, 0, epoch)
 		saved.Peers = append(saved.Peers, known)
 	}
@@ -87,6 +90,23 @@ func (k *SavedPeer) shiftTimes(never, replacement, by int64) {
 	}
 	move(&k.Checked, by/int64(time.Second))
 	move(&k.Accessed, by/int64(time.Second))
+}
+
+// deriveOutcomes fills Outcomes from the other counters, unless the old process has sent it.
+//
+// COMPAT(0.3.0): that release counts only by status.
+func (c *peerCounters) deriveOutcomes() {
+	if c.Outcomes.Attempts > 0 || c.Latencies == nil {
+		return
+	}
+	c.Outcomes.SetLatencies(*c.Latencies, c.Latency)
+	for status, n := range c.Responses.byStatus() {
+		c.Outcomes.Attempts += n
+		if outcome.Classify(outcome.Attempt{Status: status}).IsError() {
+			c.Outcomes.Errors += n
+		}
+	}
+	c.Outcomes.Errors = max(c.Outcomes.Errors, c.Failures) // a stream session has no status
 }
 
 // Load restores the peers' state from the old process. Peers not in saved are unchanged. epoch is as for Save.
@@ -121,6 +141,8 @@ func (u *Upstream) Load(saved SavedUpstream, epoch int64) {
 		r.slowStartBeganAt = k.Usable
 		if r.counters != nil || !k.Counters.isEmpty() {
 			r.counters = new(k.Counters)
+			r.counters.deriveOutcomes()
+			r.counters.reportedOutcomes = r.counters.Outcomes
 			p.shared.wasUsed = true
 		}
 		if k.Counters.Received > 0 {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
 // PoolStatus is a snapshot of a pool.
@@ -54,50 +55,7 @@ type PeerStatus struct {
 	ResponseTime  time.Duration
 	ConnectTime   time.Duration // ConnectTime and FirstByte are set for stream sessions
 	FirstByteTime time.Duration
-	Latencies     LatencyHistogram
-}
-
-// latencyBounds are the upper bounds of the latency histogram buckets, in milliseconds. A final bucket is unbounded.
-var latencyBounds = [...]int64{5, 10, 25, 50, 75, 100, 250, 500, 750, 1000, 2500, 5000, 7500, 10000}
-
-func latencyBucket(d time.Duration) int {
-	for i, bound := range latencyBounds {
-		if d <= time.Duration(bound)*time.Millisecond {
-			return i
-		}
-	}
-	return len(latencyBounds)
-}
-
-// LatencyHistogram is a histogram of response times.
-type LatencyHistogram struct {
-	Sum    time.Duration
-	counts [len(latencyBounds) + 1]uint64
-}
-
-// Add adds the samples of o.
-func (l *LatencyHistogram) Add(o *LatencyHistogram) {
-	l.Sum += o.Sum
-	for i, n := range o.counts {
-		l.counts[i] += n
-	}
-}
-
-// Buckets returns the number of samples in each bucket, not cumulative.
-func (l *LatencyHistogram) Buckets() []uint64 { return l.counts[:] }
-
-// EachBucket calls f with each bucket's upper bound and cumulative count. The last bucket has bound 0 and counts all
-// responses.
-func (l *LatencyHistogram) EachBucket(f func(bound time.Duration, upTo uint64)) {
-	n := uint64(0)
-	for i, c := range l.counts {
-		n += c
-		bound := time.Duration(0)
-		if i < len(latencyBounds) {
-			bound = time.Duration(latencyBounds[i]) * time.Millisecond
-		}
-		f(bound, n)
-	}
+	Outcomes      outcome.Counts
 }
 
 // Status returns a snapshot of the pool and its peers at time now.
@@ -176,7 +134,7 @@ func (p *Peer) status(now int64, single bool) PeerStatus {
 		BytesReceived:  c.Received,
 		Fails:          c.Failures,
 		TimesDisabled:  c.Unavail,
-		Latencies:      LatencyHistogram{c.Latency, c.Latencies},
+		Outcomes:       c.Outcomes,
 		LastPickedAt:   c.Selected,
 		Downtime:       time.Duration(c.Downtime),
 		HeaderTime:     time.Duration(p.record.avgLatenciesMillis[timeMetricIndex(config.LeastTimeHeader)]) * time.Millisecond,

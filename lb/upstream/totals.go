@@ -19,10 +19,8 @@ func (p *Pool) Totals() (t PoolTotals) {
 		c := peer.record.readCounters()
 		t.Requests += c.Requests
 		t.InFlight += int(peer.pickState.hotState.activeConns)
-		t.TotalResponseTime += c.Latency
-		for _, n := range c.Latencies {
-			t.TimedResponses += n
-		}
+		t.TotalResponseTime += c.Outcomes.TotalLatency()
+		t.TimedResponses += c.Outcomes.Latencies.Count()
 		for _, list := range [][]statusCount{c.Responses.Few[:], c.Responses.More} {
 			for _, r := range list {
 				if class := r.Status / 100; class < len(t.ResponsesByClass) {

@@ -116,13 +116,13 @@ func compareRelevance(a, b *seriesCounts) int {
 	if aTotal, bTotal := a.key.Kind == stats.Total, b.key.Kind == stats.Total; aTotal || bTotal {
 		return a.key.Compare(b.key)
 	}
-	if order := cmp.Or(cmp.Compare(b.counts.Errors(), a.counts.Errors()), cmp.Compare(b.counts.Requests(), a.counts.Requests())); order != 0 {
+	if order := cmp.Or(cmp.Compare(b.counts.Failed(), a.counts.Failed()), cmp.Compare(b.counts.Requests(), a.counts.Requests())); order != 0 {
 		return order
 	}
 	return a.key.Compare(b.key)
 }
 
-const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.CoarseBuckets{}) + 1
+const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.CoarseBuckets{}) + 5
 
 // counterFields returns pointers to the counters of c that the statistics history stores. Their order must not change:
 // it is part of the binary upgrade and RPC formats.
@@ -136,7 +136,12 @@ func counterFields(c *stats.CompactCounts) (list [numCounterFields]*uint64) {
 	for i := range c.Latency.Buckets {
 		list[3+len(c.Classes)+i] = &c.Latency.Buckets[i]
 	}
-	list[3+len(c.Classes)+len(c.Latency.Buckets)] = &c.Limited
+	later := list[3+len(c.Classes)+len(c.Latency.Buckets):]
+	later[0] = &c.Limited
+	later[1] = &c.Exceptions.Truncated
+	later[2] = &c.Exceptions.GRPCErrors
+	later[3] = &c.Exceptions.GRPCRejections
+	later[4] = &c.Exceptions.Provoked
 	return list
 }
 

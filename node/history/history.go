@@ -153,7 +153,7 @@ func (h *History) ForgetRemovedSeries(exists func(stats.Key) bool) {
 }
 
 func hasErrors(list []seriesCounts) bool {
-	return slices.ContainsFunc(list, func(e seriesCounts) bool { return e.counts.Errors() > 0 })
+	return slices.ContainsFunc(list, func(e seriesCounts) bool { return e.counts.Failed() > 0 })
 }
 
 // Snapshot is the serialized form of a History, passed to the new process in an upgrade. The field names are part of

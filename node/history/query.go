@@ -161,11 +161,12 @@ const (
 	idleSeriesErrorRetention = time.Minute
 )
 
-// ErrorCount counts the recent requests of a virtual server, location or upstream, and the 5xx responses among them.
+// ErrorCount counts the recent requests of a virtual server, location or upstream, and those among them that are outcome.Failed.
 // Both leave out the 5xx responses of limits, which are no failures and must not hide those of the admitted requests.
 type ErrorCount struct {
 	Key              stats.Key
 	Requests, Errors uint64
+	GRPCErrors       uint64 // a part of Errors
 }
 
 // RecentErrors returns the series with errors in the last 10 seconds, sorted by key, including what source has counted
@@ -188,15 +189,17 @@ func (h *History) RecentErrors(now time.Time, source Source) (list []ErrorCount)
 		for key, c := range f.allEntries {
 			c.Classes[5] -= min(c.Limited, c.Classes[5])
 			sum := sums[key]
-			switch {
-			case age < recentErrorWindow:
-				sums[key] = ErrorCount{key, sum.Requests + c.Requests(), sum.Errors + c.Errors()}
-			case sum.Requests > 0:
-			case c.Errors() == c.Requests():
-				sums[key] = ErrorCount{key, c.Requests(), c.Errors()}
-			default:
-				sums[key] = ErrorCount{key, c.Requests(), 0}
+			isRecent := age < recentErrorWindow
+			if !isRecent && sum.Requests > 0 {
+				continue
 			}
+			sum.Key = key
+			sum.Requests += c.Requests()
+			if isRecent || c.Failed() == c.Requests() {
+				sum.Errors += c.Failed()
+				sum.GRPCErrors += c.Exceptions.GRPCErrors
+			}
+			sums[key] = sum
 		}
 	}
 	for _, sum := range sums {

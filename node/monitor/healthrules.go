@@ -93,6 +93,9 @@ func (o *nodeHealthSnapshot) checkErrorRates() {
 			location = worst[e.Key.Name]
 			what = "requests fail with 5xx"
 		}
+		if 2*e.GRPCErrors > e.Errors {
+			what = "requests fail with a gRPC error"
+		}
 		locationFails := location.Errors >= minErrorsToReportLocation && 100*location.Errors >= criticalErrorPercent*location.Requests
 		if 100*e.Errors < warningErrorPercent*e.Requests && !locationFails {
 			continue

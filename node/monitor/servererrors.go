@@ -47,7 +47,7 @@ func (svc *Service) recordServerErrors(at time.Time) {
 	counts := map[stats.Key]uint64{}
 	for ref, n := range svc.upstreams.takeErrors(time.Now()) {
 		protocol, name := config.UpstreamKey(ref.Upstream).Split()
-		counts[stats.Key{Kind: serverErrorsKind, Protocol: protocol, Name: name, Location: ref.Addr}] = uint64(n)
+		counts[stats.Key{Kind: serverErrorsKind, Protocol: protocol, Name: name, Location: ref.Addr}] = n
 	}
 	svc.serverErrors.RecordErrors(at, counts)
 }

@@ -3,10 +3,8 @@ package monitor
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/internal/outcome"
 )
 
@@ -20,31 +18,19 @@ const (
 
 // serverWindow holds this node's attempts at one server in the long period.
 type serverWindow struct {
-	slots                 []attemptSlot // oldest first; only those with attempts
-	firstError, lastError time.Time     // of errors that are less than longPeriod apart
-	lastAnswer            time.Time     // the end of the last attempt that got a response
-	isReported            bool          // the last check has warned of its errors
+	attempts              outcome.Window
+	firstError, lastError time.Time // of errors that are less than longPeriod apart
+	lastAnswer            time.Time // the end of the last attempt that got a response
+	isReported            bool      // the last check has warned of its errors
 	warningEnded          time.Time
-	sinceWarning          activity.Counts
+	sinceWarning          outcome.Counts
 }
 
-type attemptSlot struct {
-	index int32
-	activity.Counts
-}
+func slotOf(t time.Time) int64 { return t.Unix() / int64(slotLength/time.Second) }
 
-func slotOf(t time.Time) int32 { return int32(t.Unix() / int64(slotLength/time.Second)) }
-
-func (s *attemptSlot) isWithin(period time.Duration, current int32) bool {
-	return s.index <= current && current-s.index < int32(period/slotLength)
-}
-
-func (w *serverWindow) add(now time.Time, c activity.Counts) {
-	if len(w.slots) == 0 || w.slots[len(w.slots)-1].index != slotOf(now) {
-		w.slots = append(w.slots, attemptSlot{index: slotOf(now)})
-	}
-	w.slots[len(w.slots)-1].Add(c)
-	w.sinceWarning.Add(c)
+func (w *serverWindow) add(now time.Time, c outcome.Counts) {
+	w.attempts.Add(slotOf(now), c)
+	w.sinceWarning = w.sinceWarning.Plus(c)
 	if c.Attempts > c.Failures+c.Abandoned {
 		w.lastAnswer = now
 	}
@@ -58,28 +44,22 @@ func (w *serverWindow) add(now time.Time, c activity.Counts) {
 
 // expire drops the slots outside the long period, and reports whether none is left.
 func (w *serverWindow) expire(now time.Time) bool {
-	w.slots = slices.DeleteFunc(w.slots, func(s attemptSlot) bool { return !s.isWithin(longPeriod, slotOf(now)) })
-	return len(w.slots) == 0
+	w.attempts.Keep(int(longPeriod/slotLength), slotOf(now))
+	return w.attempts.IsEmpty()
 }
 
 // sum returns the counts of a period. w may be nil.
-func (w *serverWindow) sum(now time.Time, period time.Duration) (sum activity.Counts) {
+func (w *serverWindow) sum(now time.Time, period time.Duration) outcome.Counts {
 	if w == nil {
-		return sum
+		return outcome.Counts{}
 	}
-	current := slotOf(now)
-	for i := range w.slots {
-		if w.slots[i].isWithin(period, current) {
-			sum.Add(w.slots[i].Counts)
-		}
-	}
-	return sum
+	return w.attempts.Sum(int(period/slotLength), slotOf(now))
 }
 
 func (w *serverWindow) setReported(now time.Time, isReported bool) {
 	if w.isReported && !isReported {
 		w.warningEnded = now
-		w.sinceWarning = activity.Counts{}
+		w.sinceWarning = outcome.Counts{}
 	}
 	w.isReported = isReported
 }
@@ -89,7 +69,7 @@ func (w *serverWindow) hasNewEvidence(now time.Time) bool {
 	if w.isReported || now.Sub(w.warningEnded) > longPeriod {
 		return true
 	}
-	share := shareOf(w.sinceWarning.Errors, w.sinceWarning.Attempts)
+	share := w.sinceWarning.ErrorRate()
 	return share.Hits >= minBadAttempts && share.Rate() >= minErrorRateIncrease
 }
 
@@ -102,8 +82,8 @@ func (w *serverWindow) keepsFailing(now time.Time) bool {
 
 // comparison holds the attempts at a server and at the other servers of its upstream in one period.
 type comparison struct {
-	Own    activity.Counts `json:"own"`
-	Others activity.Counts `json:"others"`
+	Own    outcome.Counts `json:"own"`
+	Others outcome.Counts `json:"others"`
 }
 
 // comparisons holds a comparison for each of comparedPeriods. It is part of an RPC format.
@@ -116,14 +96,10 @@ var comparedPeriods = [...]struct {
 
 func (c comparisons) plus(o comparisons) comparisons {
 	for i := range c {
-		c[i].Own.Add(o[i].Own)
-		c[i].Others.Add(o[i].Others)
+		c[i].Own = c[i].Own.Plus(o[i].Own)
+		c[i].Others = c[i].Others.Plus(o[i].Others)
 	}
 	return c
-}
-
-func shareOf(hits, attempts uint32) outcome.Proportion {
-	return outcome.Proportion{Hits: uint64(min(hits, attempts)), Trials: uint64(attempts)}
 }
 
 // The standard deviations by which one of two servers must differ. A false warning costs more than a false notice.
@@ -149,11 +125,12 @@ func (c comparisons) excessErrors(minZScore float64, isReported bool) (cause str
 		criteria = outcome.Criteria{MinRatio: 2, MinIncrease: minErrorRateIncrease / 2, MinZScore: minZScore / 2}
 	}
 	for i, p := range c {
-		own := shareOf(p.Own.Errors, p.Own.Attempts)
-		others := shareOf(p.Others.Errors, p.Others.Attempts)
+		own := p.Own.ErrorRate()
+		others := p.Others.ErrorRate()
 		isTooFew := minZScore > 0 && own.Hits < minBadAttempts
 		if !isTooFew && criteria.Compare(own, others).Verdict == outcome.Worse {
-			return fmt.Sprintf("%v of its attempts in %s, against %v", own, comparedPeriods[i].name, others), hasRecovered
+			note := outcome.TruncationNote(p.Own.Truncated, p.Own.Errors)
+			return fmt.Sprintf("%v of its attempts in %s, against %v%s", own, comparedPeriods[i].name, others, note), hasRecovered
 		}
 		hasRecovered = own.Trials >= attemptsToShowRecovery
 	}
@@ -168,12 +145,12 @@ const minBadAttempts = 3
 func (c comparisons) excessLatency(minZScore float64) string {
 	criteria := outcome.Criteria{MinRatio: 5, MinIncrease: 0.001, MinZScore: minZScore}
 	for i, p := range c {
-		for bound := len(activity.SlowBounds) - 1; bound > 0; bound-- {
-			own := shareOf(p.Own.Slow[bound], p.Own.Attempts)
+		for bound := len(outcome.SlowBounds) - 1; bound > 0; bound-- {
+			own := p.Own.Share(p.Own.Slow[bound])
 			isTooFew := minZScore > 0 && own.Hits < minBadAttempts
-			if !isTooFew && criteria.Compare(own, shareOf(p.Others.Slow[bound-1], p.Others.Attempts)).Verdict == outcome.Worse {
+			if !isTooFew && criteria.Compare(own, p.Others.Share(p.Others.Slow[bound-1])).Verdict == outcome.Worse {
 				return fmt.Sprintf("%v of its attempts in %s took over %v, against %v",
-					own, comparedPeriods[i].name, activity.SlowBounds[bound], shareOf(p.Others.Slow[bound], p.Others.Attempts))
+					own, comparedPeriods[i].name, outcome.SlowBounds[bound], p.Others.Share(p.Others.Slow[bound]))
 			}
 		}
 	}

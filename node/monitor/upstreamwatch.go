@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 	"github.com/weir-lb/weir/node/admin"
@@ -28,8 +29,8 @@ type upstreamWatch struct {
 
 	mu          sync.Mutex
 	upstreams   map[string]*upstreamWindow
-	expiredSlot int32
-	newErrors   map[serverRef]uint32 // since the last takeErrors
+	expiredSlot int64
+	newErrors   map[serverRef]uint64 // since the last takeErrors
 	suspects    []serverRef
 	ofNeighbors map[serverRef]comparisons
 }
@@ -42,7 +43,8 @@ type serverRef struct {
 
 type upstreamWindow struct {
 	servers        map[string]*serverWindow
-	lastBadAttempt time.Time // one that was an error or slow
+	total          outcome.Counts // of all servers, since the upstream was last without attempts for longPeriod
+	lastBadAttempt time.Time      // one that was an error or slow
 	lastFull       time.Time
 	lastRejection  time.Time
 	rejection      activity.Rejection
@@ -61,7 +63,7 @@ const (
 func (w *upstreamWatch) collect(now time.Time) {
 	if w.upstreams == nil {
 		w.upstreams = map[string]*upstreamWindow{}
-		w.newErrors = map[serverRef]uint32{}
+		w.newErrors = map[serverRef]uint64{}
 	}
 	if w.expiredSlot != slotOf(now) {
 		w.expiredSlot = slotOf(now)
@@ -93,7 +95,8 @@ func (u *upstreamWindow) add(now time.Time, a *activity.Upstream) {
 			u.servers[s.Addr] = new(serverWindow)
 		}
 		u.servers[s.Addr].add(now, s.Counts)
-		if s.Errors+s.Slow[1] > 0 {
+		u.total = u.total.Plus(s.Counts)
+		if s.Errors+s.Failures+s.Slow[1] > 0 {
 			u.lastBadAttempt = now
 		}
 	}
@@ -107,28 +110,28 @@ func (u *upstreamWindow) expire(now time.Time) bool {
 
 // newComparer returns a function that compares a server with the others.
 func (u *upstreamWindow) newComparer(now time.Time) func(addr string) comparisons {
-	var totals [len(comparedPeriods)]activity.Counts
+	var totals [len(comparedPeriods)]outcome.Counts
 	for _, s := range u.servers {
 		for i, period := range comparedPeriods {
-			totals[i].Add(s.sum(now, period.length))
+			totals[i] = totals[i].Plus(s.sum(now, period.length))
 		}
 	}
 	return func(addr string) (c comparisons) {
 		for i, period := range comparedPeriods {
 			own := u.servers[addr].sum(now, period.length)
-			c[i] = comparison{Own: own, Others: totals[i].Without(own)}
+			c[i] = comparison{Own: own, Others: totals[i].Since(own)}
 		}
 		return c
 	}
 }
 
 // takeErrors returns the errors of each server since the previous call.
-func (w *upstreamWatch) takeErrors(now time.Time) map[serverRef]uint32 {
+func (w *upstreamWatch) takeErrors(now time.Time) map[serverRef]uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.collect(now)
 	taken := w.newErrors
-	w.newErrors = map[serverRef]uint32{}
+	w.newErrors = map[serverRef]uint64{}
 	return taken
 }
 
@@ -208,26 +211,38 @@ func (u *upstreamWindow) checkLimits(now time.Time, key string) []admin.Problem 
 // checkFailures reports failed attempts even if no server stands out, and they are too few for KindHighErrorRate. That takes
 // minBadAttempts and 0.1% of this node's attempts in the last minute, or the failure of all attempts at one of several servers.
 func (u *upstreamWindow) checkFailures(now time.Time, key string) []admin.Problem {
-	var total activity.Counts
+	var total outcome.Counts
+	for _, s := range u.servers {
+		total = total.Plus(s.sum(now, shortPeriod))
+	}
+	failures := func(c outcome.Counts) uint64 { return c.Failures }
+	if hasMoreTruncations(total, u.total.Since(total)) {
+		failures = func(c outcome.Counts) uint64 { return c.Failures + c.Truncated }
+	}
 	var worst activity.Server
 	for addr, s := range u.servers {
 		own := s.sum(now, shortPeriod)
-		total.Add(own)
-		if cmp.Or(cmp.Compare(own.Failures, worst.Failures), cmp.Compare(worst.Addr, addr)) > 0 {
+		if cmp.Or(cmp.Compare(failures(own), failures(worst.Counts)), cmp.Compare(worst.Addr, addr)) > 0 {
 			worst = activity.Server{Addr: addr, Counts: own}
 		}
 	}
-	share := shareOf(total.Failures, total.Attempts)
+	share := total.Share(failures(total))
 	isFrequent := share.Hits >= minBadAttempts && share.Rate() >= 0.001
 	// max_fails leaves a broken server very few attempts, and it seems to be up after each fail_timeout.
 	isBroken := len(u.servers) > 1 && worst.Failures > 0 && worst.Failures == worst.Attempts
 	if !isFrequent && !isBroken {
 		return nil
 	}
-	cause := fmt.Sprintf("%v on one node in the last minute, %d of them at %s", share, worst.Failures, worst.Addr)
+	cause := fmt.Sprintf("%v on one node in the last minute, %d of them at %s", share, failures(worst.Counts), worst.Addr)
 	p := problemKinds.New(kindFailedAttempts, key, key+": attempts have failed", cause)
 	p.Action = servers.FailedAttemptsHint(key)
 	return []admin.Problem{p}
+}
+
+// hasMoreTruncations reports whether far more responses are truncated now than before.
+func hasMoreTruncations(now, before outcome.Counts) bool {
+	criteria := outcome.Criteria{MinRatio: 3, MinZScore: errorZScore}
+	return criteria.Compare(now.Share(now.Truncated), before.Share(before.Truncated)).Verdict == outcome.Worse
 }
 
 func (w *upstreamWatch) serversInService(key string) map[string]upstream.State {

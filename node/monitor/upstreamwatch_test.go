@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -25,7 +26,7 @@ func newWatchedUpstream() *watchedUpstream {
 }
 
 // second returns the IDs of the problems and notices after one more second.
-func (u *watchedUpstream) second(counts ...activity.Counts) string {
+func (u *watchedUpstream) second(counts ...outcome.Counts) string {
 	a := activity.Upstream{Key: "app"}
 	var states []upstream.PeerState
 	for i, c := range counts {
@@ -44,20 +45,20 @@ func (u *watchedUpstream) second(counts ...activity.Counts) string {
 }
 
 func TestServersAreComparedWithPeers(t *testing.T) {
-	failing := func(n uint32) activity.Counts { return activity.Counts{Attempts: 1000, Failures: n, Errors: n} }
-	slow := func(n ...uint32) activity.Counts { return activity.Counts{Attempts: 1000, Slow: [5]uint32(n)} }
+	failing := func(n uint64) outcome.Counts { return outcome.Counts{Attempts: 1000, Failures: n, Errors: n} }
+	slow := func(n ...uint64) outcome.Counts { return outcome.Counts{Attempts: 1000, Slow: [5]uint64(n)} }
 	for name, c := range map[string]struct {
-		servers []activity.Counts
+		servers []outcome.Counts
 		want    string
 	}{
-		"one of two":        {[]activity.Counts{failing(100), failing(5)}, "server_errors/app/0"},
-		"all alike":         {[]activity.Counts{failing(100), failing(90)}, "failed_attempts/app"},
-		"only server":       {[]activity.Counts{failing(10)}, "failed_attempts/app"},
-		"disabled at once":  {[]activity.Counts{{Attempts: 1, Failures: 1, Errors: 1}, failing(0)}, "failed_attempts/app"},
-		"stray failure":     {[]activity.Counts{failing(2), failing(0)}, ""},
-		"one slow path":     {[]activity.Counts{failing(0), slow(10, 10, 10, 10, 0)}, "server_slow/app/1"},
-		"slow on all":       {[]activity.Counts{slow(9, 9, 9, 9, 0), slow(12, 12, 12, 12, 0)}, ""},
-		"just over a bound": {[]activity.Counts{slow(900, 900, 0, 0, 0), slow(900, 900, 900, 0, 0)}, ""},
+		"one of two":        {[]outcome.Counts{failing(100), failing(5)}, "server_errors/app/0"},
+		"all alike":         {[]outcome.Counts{failing(100), failing(90)}, "failed_attempts/app"},
+		"only server":       {[]outcome.Counts{failing(10)}, "failed_attempts/app"},
+		"disabled at once":  {[]outcome.Counts{{Attempts: 1, Failures: 1, Errors: 1}, failing(0)}, "failed_attempts/app"},
+		"stray failure":     {[]outcome.Counts{failing(2), failing(0)}, ""},
+		"one slow path":     {[]outcome.Counts{failing(0), slow(10, 10, 10, 10, 0)}, "server_slow/app/1"},
+		"slow on all":       {[]outcome.Counts{slow(9, 9, 9, 9, 0), slow(12, 12, 12, 12, 0)}, ""},
+		"just over a bound": {[]outcome.Counts{slow(900, 900, 0, 0, 0), slow(900, 900, 900, 0, 0)}, ""},
 	} {
 		if got := newWatchedUpstream().second(c.servers...); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
@@ -66,10 +67,10 @@ func TestServersAreComparedWithPeers(t *testing.T) {
 }
 
 func TestServerWarningIsSteadyAndEnds(t *testing.T) {
-	for _, perSecond := range []uint32{1, 10, 200} {
+	for _, perSecond := range []uint64{1, 10, 200} {
 		random := rand.New(rand.NewPCG(1, 2))
-		attempts := func(errorRate float64) activity.Counts {
-			c := activity.Counts{Attempts: perSecond}
+		attempts := func(errorRate float64) outcome.Counts {
+			c := outcome.Counts{Attempts: perSecond}
 			for range perSecond {
 				if random.Float64() < errorRate {
 					c.Errors++
@@ -96,8 +97,8 @@ func TestServerWarningIsSteadyAndEnds(t *testing.T) {
 
 func TestServerReturnsWithCleanRecord(t *testing.T) {
 	u := newWatchedUpstream()
-	good := activity.Counts{Attempts: 100}
-	u.second(activity.Counts{Attempts: 100, Errors: 100}, good)
+	good := outcome.Counts{Attempts: 100}
+	u.second(outcome.Counts{Attempts: 100, Errors: 100}, good)
 	for _, state := range []upstream.State{upstream.StateDown, upstream.StateUp} {
 		u.firstState = state
 		if got := u.second(good, good); got != "" {

@@ -70,7 +70,7 @@ function sideBySide(r, { stable, canary, baseline }) {
   /** @type {(name: string, upstream: string, share: number, stats: RequestStats) => Child} */
   const side = (name, upstream, share, stats) => {
     const timed = stats.requests > stats.errors;
-    const rows = [['Clients', `${share} %`], ['Requests', count(stats.requests)], ['5xx', percent(stats.errors, stats.requests)],
+    const rows = [['Clients', `${share} %`], ['Requests', count(stats.requests)], ['Errors', percent(stats.errors, stats.requests)],
       ['p50', latency(timed ? stats.p50_ms : null)], ['p95', latency(timed ? stats.p95_ms : null)]];
     return h('div', { 'data-side': name },
       h('h3', null, `${name}: `, link(href('upstreams', { protocol: 'http', name: upstream }), upstream)),

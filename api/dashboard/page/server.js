@@ -76,7 +76,7 @@ function liveCharts(recent, id) {
   const times = [Math.min(recent[0].at, recent[recent.length - 1].at - 60000), ...recent.map((r) => r.at)]; // at least one minute
   const values = (/** @type {'requests' | 'errors' | 'latency'} */ name) => [null, ...rates.map((r) => r?.[name] ?? null)];
   return h('div', { key: 'charts', class: 'charts' },
-    chart('Attempts, live', times, rate, [{ name: 'all', color: 'accent', values: values('requests') }, { name: '5xx or no response', color: 'bad', values: values('errors') }]),
+    chart('Attempts, live', times, rate, [{ name: 'all', color: 'accent', values: values('requests') }, { name: 'errors', color: 'bad', values: values('errors') }]),
     chart('Latency, live', times, latency, [{ name: 'mean', color: 'accent', values: values('latency') }]));
 }
 

@@ -68,7 +68,7 @@ function serverPanel({ data: page, recent }, within) {
   const changeable = new Set(page.upstreams.filter((u) => u.changeable).map(routeKey));
   const rows = page.servers.map((s) => ({ ...s, rates: serverRates(recent[0].data, s) }));
   const controls = within && [searchBox('Search servers'), writable && within.changeable && button('Add server', () => editServer(within))];
-  const errors = (/** @type {number} */ n) => h('span', { class: n > 0 ? 'bad' : '', title: '5xx responses and attempts without a response' }, rate(n));
+  const errors = (/** @type {number} */ n) => h('span', { class: n > 0 ? 'bad' : '', title: 'Attempts with a 5xx status, a gRPC error, or a missing or truncated response' }, rate(n));
   /** @type {(Column<typeof rows[0]> | false)[]} */
   const columns = [
     { header: 'Server', kind: 'name', cell: (s) => [link(href('upstreams', { protocol: s.protocol, name: s.upstream, server: s.plus_id }), s.server), s.backup && tag('backup'), h('small', null, [!within && s.upstream, s.name !== s.server && s.name].filter(Boolean).join(', '))] },

@@ -224,7 +224,7 @@ func TestReleaseAcrossKilledLeader(t *testing.T) {
 	awaitSides(c, "old")
 	survivor := c.Running()[0]
 	expectOutput(survivor, `rolled back, clients on app, except .*\(`+killed.Name, "release", "status")
-	expectOutput(survivor, `(?s)canary +app_v2.*rolled back at 50%: 5xx rate [\d.]+% .* compared with 0.0%`, "release", "status")
+	expectOutput(survivor, `(?s)canary +app_v2.*rolled back at 50%: error rate [\d.]+% .* compared with 0.0%`, "release", "status")
 	expectOutput(survivor, "notice: release of app to app_v2 failed: rolled back at 50%", "status")
 
 	canaryErrors.Store(0)
@@ -291,7 +291,7 @@ func TestReleaseDashboard(t *testing.T) {
 	canaryErrors.Store(100)
 	for _, view := range []window{desktop, open("http://"+w.Addr+"/dashboard.html#releases", 390, 844)} {
 		view.awaitText(".release", "Rolled back")
-		view.awaitText(".events", "rolled back at 50%: 5xx rate")
+		view.awaitText(".events", "rolled back at 50%: error rate")
 		view.awaitPositive("[data-side=Canary] dl > :nth-child(3) dd")
 		view.awaitTrue("document.querySelector('[data-side=Stable]').offsetTop === document.querySelector('[data-side=Canary]').offsetTop")
 		view.checkPage("release-rolled-back")

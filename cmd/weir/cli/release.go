@@ -180,7 +180,7 @@ func writeRelease(w io.Writer, s *release.Status) {
 	fmt.Fprintln(w, escapeUnprintable(canaryReleaseSummary(s)+prefixIfNonEmpty("; ", s.Waiting)))
 	if s.Sides != nil {
 		var t textTable
-		t.addRow("SIDE", "UPSTREAM", "REQUESTS", "5XX", "P50", "P95")
+		t.addRow("SIDE", "UPSTREAM", "REQUESTS", "ERRORS", "P50", "P95")
 		add := func(side, upstream string, f *release.RequestStats) {
 			rate := "-"
 			p50 := "-"

@@ -25,6 +25,7 @@ const SessionCookie = "sid"
 //	/slow     responds after the time in the query, such as /slow?50ms; see TakePeak
 //	/health   responds with 503 while Unhealthy is set
 //	/page     responds with the value of Page
+//	/custom   is served by Custom
 type Backend struct {
 	Machine *simhost.Machine
 	Name    string
@@ -33,8 +34,9 @@ type Backend struct {
 	Unhealthy    atomic.Bool
 	Failing      atomic.Bool // all paths but /health respond with 500
 	Page         atomic.Int64
-	HealthChecks atomic.Int64 // the requests for /health
-	Requests     atomic.Int64 // all others
+	Custom       atomic.Pointer[http.HandlerFunc] // serves /custom
+	HealthChecks atomic.Int64                     // the requests for /health
+	Requests     atomic.Int64                     // all others
 
 	cluster  *Cluster
 	hostName string
@@ -82,7 +84,10 @@ func (b *Backend) Start() {
 	b.process = b.Machine.NewProcess()
 	l, err := b.process.Listen("tcp", b.Addr)
 	b.cluster.Must(err)
-	go http.Serve(l, http.HandlerFunc(b.serveHTTP)) //nolint:errcheck // it ends with the process
+	server := &http.Server{Handler: http.HandlerFunc(b.serveHTTP), Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	go server.Serve(l) //nolint:errcheck // it ends with the process
 }
 
 // Kill ends the backend, which loses its sessions.
@@ -112,6 +117,9 @@ func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/page":
 		fmt.Fprint(w, b.Page.Load())
+		return
+	case "/custom":
+		(*b.Custom.Load())(w, r)
 		return
 	case "/health":
 		counter = &b.HealthChecks

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-func awaitOutcomes(t *testing.T, b *lbtest.Balancer, kind outcome.Kind, want outcome.Sample) {
+func awaitOutcomes(t *testing.T, b *lbtest.Balancer, kind outcome.TrafficKind, want outcome.Sample) {
 	t.Helper()
 	lbtest.Await(t, func() bool { return b.Outcomes()[kind] == want },
 		func() string { return fmt.Sprintf("got %+v, want %+v", b.Outcomes()[kind], want) })

@@ -3,68 +3,62 @@ package outlier
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/outcome"
-	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // attemptsByAddr holds the counts of proxy attempts to an upstream's servers, by server address.
-type attemptsByAddr map[string]upstream.AttemptCounts
-
-func (c attemptsByAddr) add(o attemptsByAddr) {
-	for addr, outcomes := range o {
-		sum := c[addr]
-		sum.Add(&outcomes)
-		c[addr] = sum
-	}
-}
+type attemptsByAddr map[string]outcome.Counts
 
 // increaseSince returns how much each server's attempt counts in c have grown since earlier. It omits servers without
 // new attempts, and those whose counters were reset.
 func (c attemptsByAddr) increaseSince(earlier attemptsByAddr) attemptsByAddr {
-	delta := attemptsByAddr{}
-	for addr, now := range c {
-		before := earlier[addr]
-		wasReset := false
-		subtract := func(n *uint64, m uint64) {
-			wasReset = wasReset || *n < m
-			*n = *n - m
-		}
-		subtract(&now.Attempts, before.Attempts)
-		subtract(&now.Errors, before.Errors)
-		for i := range now.Latency {
-			subtract(&now.Latency[i], before.Latency[i])
-		}
-		if !wasReset && now != (upstream.AttemptCounts{}) {
-			delta[addr] = now
+	increase := attemptsByAddr{}
+	for addr, counts := range c {
+		if growth := counts.Since(earlier[addr]); growth != (outcome.Counts{}) {
+			increase[addr] = growth
 		}
 	}
-	return delta
+	return increase
 }
 
 // Outlier detection compares the servers over the last 4, 8, 16 and 32 seconds: a short period shows a sudden failure,
 // which older successes would dilute, and a long one has enough requests when there is little traffic.
 const minWindowSeconds, maxWindowSeconds = 4, 32
 
-// slidingWindow holds an upstream's proxy attempt counts for each recent second, newest first.
-type slidingWindow []attemptsByAddr
-
-// push adds one second of counts to the window. It deletes the counts of the absent addresses, so that earlier failures do
-// not count against them when they return.
-func (w *slidingWindow) push(second attemptsByAddr, absent []string) {
-	*w = slices.Insert((*w)[:min(len(*w), maxWindowSeconds-1)], 0, second)
-	for _, c := range *w {
-		for _, addr := range absent {
-			delete(c, addr)
-		}
-	}
+// recentAttempts holds the attempts at an upstream's servers on all nodes, in slots of one second.
+type recentAttempts struct {
+	second  int64 // the current slot, which is the number of seconds that have been observed
+	windows map[string]*outcome.Window
 }
 
-func (w slidingWindow) hasAttempts() bool {
-	return slices.ContainsFunc(w, func(second attemptsByAddr) bool { return len(second) > 0 })
+func newRecentAttempts(secondsWithoutAttempts int) *recentAttempts {
+	return &recentAttempts{second: int64(secondsWithoutAttempts), windows: map[string]*outcome.Window{}}
+}
+
+// push adds the next second, with the counts of each node. It forgets the absent addresses, so that earlier failures do not count
+// against them when they return.
+func (r *recentAttempts) push(absent []string, ofNodes ...attemptsByAddr) {
+	r.second++
+	for _, ofNode := range ofNodes {
+		for addr, counts := range ofNode {
+			if r.windows[addr] == nil {
+				r.windows[addr] = new(outcome.Window)
+			}
+			r.windows[addr].Add(r.second, counts)
+		}
+	}
+	for _, addr := range absent {
+		delete(r.windows, addr)
+	}
+	maps.DeleteFunc(r.windows, func(_ string, w *outcome.Window) bool {
+		w.Keep(maxWindowSeconds, r.second)
+		return w.IsEmpty()
+	})
 }
 
 // outlier is an upstream server whose error rate or latency is far worse than the others'.
@@ -77,37 +71,26 @@ type outlier struct {
 // thousands of servers may be tested every second.
 const minZScore = 5
 
-// outliers returns the outliers in w, worst first.
-func (w slidingWindow) outliers(conf *config.OutlierDetection) (list []outlier) {
-	sum := attemptsByAddr{}
+// outliers returns the outliers, worst first.
+func (r *recentAttempts) outliers(conf *config.OutlierDetection) (list []outlier) {
 	found := map[string]bool{}
-	for i, second := range w {
-		sum.add(second)
-		if n := i + 1; n < len(w) && (n < minWindowSeconds || n&(n-1) != 0) {
-			continue
+	sums := make(attemptsByAddr, len(r.windows))
+	for seconds := minWindowSeconds; seconds <= maxWindowSeconds; seconds *= 2 {
+		var all outcome.Counts
+		for addr, w := range r.windows {
+			sums[addr] = w.Sum(seconds, r.second)
+			all = all.Plus(sums[addr])
 		}
-		var all upstream.AttemptCounts
-		for _, o := range sum {
-			all.Add(&o)
-		}
-		for addr, own := range sum {
-			if score, reason := compareWithOtherServers(&own, subtractCounts(all, &own), conf); reason != "" && !found[addr] {
-				list = append(list, outlier{addr, fmt.Sprintf("%s, measured over the last %d s", reason, i+1), score})
+		for addr, own := range sums {
+			if score, reason := compareWithOtherServers(own, all.Since(own), conf); reason != "" && !found[addr] {
+				reason += fmt.Sprintf(", measured over the last %d s", min(int64(seconds), r.second))
+				list = append(list, outlier{addr, reason + outcome.TruncationNote(own.Truncated, own.Errors), score})
 				found[addr] = true
 			}
 		}
 	}
 	slices.SortFunc(list, func(a, b outlier) int { return cmp.Or(cmp.Compare(b.zScore, a.zScore), cmp.Compare(a.addr, b.addr)) })
 	return list
-}
-
-func subtractCounts(all upstream.AttemptCounts, own *upstream.AttemptCounts) *upstream.AttemptCounts {
-	all.Attempts = all.Attempts - own.Attempts
-	all.Errors = all.Errors - own.Errors
-	for i, n := range own.Latency {
-		all.Latency[i] -= n
-	}
-	return &all
 }
 
 const (
@@ -118,7 +101,7 @@ const (
 
 // compareWithOtherServers returns by how many standard deviations a server is worse than the others, and how. The reason is
 // empty unless the server is an outlier.
-func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.OutlierDetection) (score float64, reason string) {
+func compareWithOtherServers(own, others outcome.Counts, conf *config.OutlierDetection) (score float64, reason string) {
 	byErrors := outcome.Criteria{
 		Format:      "error rate %v on this server, compared with %v on the other servers",
 		MinRatio:    minErrorRateRatio,
@@ -126,23 +109,23 @@ func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.O
 		MinZScore:   minZScore,
 		MinTrials:   uint64(conf.MinRequests),
 	}
-	result := byErrors.Compare(errorRate(own), errorRate(others))
+	result := byErrors.Compare(own.ErrorRate(), others.ErrorRate())
 	if result.Verdict == outcome.Worse && conf.ErrorMargin > 0 {
 		return result.ZScore, result.Reason()
 	}
 	if result.Verdict == outcome.TooLittleData || conf.LatencyRatio == 0 {
 		return 0, ""
 	}
-	tolerated := max(medianLatency(others)*time.Duration(conf.LatencyRatio), minOutlierLatency)
-	for bucket := range len(own.Latency) - 1 {
-		if bound := upstream.LatencyBound(bucket); bound >= tolerated {
-			slow := fractionSlowerThan(own, bucket)
+	tolerated := max(others.Latencies.Median()*time.Duration(conf.LatencyRatio), minOutlierLatency)
+	for bucket, bound := range outcome.LatencyBounds {
+		if bound >= tolerated {
+			slow := own.Latencies.SlowerThan(bucket)
 			byLatency := outcome.Criteria{
 				Format:    "%v of this server's responses, compared with %v on the other servers",
 				MinHits:   slow.Trials/2 + 1, // its median is too slow
 				MinZScore: minZScore,
 			}
-			result = byLatency.Compare(slow, fractionSlowerThan(others, bucket))
+			result = byLatency.Compare(slow, others.Latencies.SlowerThan(bucket))
 			if result.Verdict == outcome.Worse {
 				return result.ZScore, fmt.Sprintf("latency above %v for %s", bound, result.Reason())
 			}
@@ -150,34 +133,4 @@ func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.O
 		}
 	}
 	return 0, ""
-}
-
-func errorRate(o *upstream.AttemptCounts) outcome.Proportion {
-	// Cap errors at attempts: a stream session's failure may be counted in a later second than its attempt.
-	return outcome.Proportion{Hits: min(o.Errors, o.Attempts), Trials: o.Attempts}
-}
-
-// fractionSlowerThan returns the share of responses in the latency histogram buckets above the given one.
-func fractionSlowerThan(o *upstream.AttemptCounts, bucket int) (share outcome.Proportion) {
-	for i, n := range o.Latency {
-		share.Trials += n
-		if i > bucket {
-			share.Hits += n
-		}
-	}
-	return share
-}
-
-// medianLatency estimates the median latency by linear interpolation within its bucket.
-func medianLatency(o *upstream.AttemptCounts) (lower time.Duration) {
-	rank := float64(fractionSlowerThan(o, 0).Trials) / 2
-	for i, n := range o.Latency[:len(o.Latency)-1] {
-		upper := upstream.LatencyBound(i)
-		if n > 0 && rank <= float64(n) {
-			return lower + time.Duration(float64(upper-lower)*rank/float64(n))
-		}
-		rank = rank - float64(n)
-		lower = upper
-	}
-	return lower
 }

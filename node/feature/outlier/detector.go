@@ -44,8 +44,8 @@ type Detector struct {
 	opts          Options
 	balancer      balancerAPI
 	configChanged chan struct{}
-	windows       map[config.UpstreamKey]slidingWindow // recent attempt counts; used only by Run, on the leader
-	windowSeconds int                                  // for how long windows has been filled; an upstream without attempts in that time has none
+	windows       map[config.UpstreamKey]*recentAttempts // recent attempt counts; used only by Run, on the leader
+	windowSeconds int                                    // for how long windows has been filled; an upstream without attempts in that time has none
 	monitored     atomic.Pointer[monitoredConfig]
 
 	mu                 sync.Mutex
@@ -239,14 +239,14 @@ func (d *Detector) Report() Report {
 	totals := Report{}
 	report := Report{}
 	isRecent := time.Since(d.lastReportTime) < maxReportPeriod
-	for key, conf := range d.monitoredUpstreams() {
+	for key := range d.monitoredUpstreams() {
 		u := d.balancer.Upstream(key)
 		if u == nil || u.Pool() == nil {
 			continue
 		}
 		totals[key] = nil
 		if u.Pool().WasUsed() {
-			totals[key] = u.Pool().AttemptCountsByAddr(conf.Stream)
+			totals[key] = u.Pool().OutcomesByAddr()
 		}
 		if earlier, isKnown := d.countsAtLastReport[key]; isKnown && isRecent {
 			if increase := totals[key].increaseSince(earlier); len(increase) > 0 {
@@ -272,7 +272,7 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 	if !d.allNodesSupportEjection() || !d.opts.Store.IsLeader() {
 		return
 	}
-	d.windows = map[config.UpstreamKey]slidingWindow{}
+	d.windows = map[config.UpstreamKey]*recentAttempts{}
 	d.windowSeconds = min(elapsed+1, maxWindowSeconds)
 	reports := d.opts.CollectReports(ctx)
 	active := slices.Collect(maps.Keys(before))
@@ -287,22 +287,22 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 		if conf == nil {
 			continue
 		}
-		second := attemptsByAddr{}
 		doc, revision, err := storedEjections(key).Read(d.opts.Store)
 		if err != nil {
 			continue // skip this upstream; applyEjections logs the read error
 		}
-		for _, r := range reports {
-			second.add(r[key])
+		ofNodes := make([]attemptsByAddr, len(reports))
+		for i, r := range reports {
+			ofNodes[i] = r[key]
 		}
 		usable := d.upOrEjectedAddrs(key)
 		w := before[key]
 		if w == nil {
-			w = make(slidingWindow, elapsed)
+			w = newRecentAttempts(elapsed)
 		}
 		ejected, _ := doc.activeEjections(now, &conf.Outlier, usable)
-		w.push(second, d.ejectedOrDownAddrs(key, ejected))
-		if w.hasAttempts() {
+		w.push(d.ejectedOrDownAddrs(key, ejected), ofNodes...)
+		if len(w.windows) > 0 {
 			d.windows[key] = w
 		}
 		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {

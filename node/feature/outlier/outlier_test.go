@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/store"
@@ -30,13 +31,13 @@ func defaults() *config.OutlierDetection {
 func simulateSecond(rng *rand.Rand, servers int, firstRate, otherRate float64) attemptsByAddr {
 	c := attemptsByAddr{}
 	for i := range servers {
-		o := upstream.AttemptCounts{Attempts: uint64(200 / servers)}
+		o := outcome.Counts{Attempts: uint64(200 / servers)}
 		rate := otherRate
 		if i == 0 {
 			rate = firstRate
 		}
 		for range o.Attempts {
-			o.Latency[rng.IntN(5)]++
+			o.Latencies[rng.IntN(5)]++
 			if rng.Float64() < rate {
 				o.Errors++
 			}
@@ -53,15 +54,15 @@ func TestSimulatedDetection(t *testing.T) {
 		slowest := 0
 		for seed := range 25 {
 			rng := rand.New(rand.NewPCG(uint64(seed), 0))
-			w := slidingWindow{}
+			w := newRecentAttempts(0)
 			for range 40 {
-				w.push(simulateSecond(rng, servers, 0.01, 0.01), nil)
+				w.push(nil, simulateSecond(rng, servers, 0.01, 0.01))
 				if len(w.outliers(defaults())) > 0 {
 					t.Fatalf("%d equal servers, seed %d: %v", servers, seed, w.outliers(defaults()))
 				}
 			}
 			for second := 1; len(w.outliers(defaults())) == 0; second++ {
-				w.push(simulateSecond(rng, servers, 0.2, 0.01), nil)
+				w.push(nil, simulateSecond(rng, servers, 0.2, 0.01))
 				slowest = max(slowest, second)
 				if second > 8 {
 					t.Fatalf("%d servers, seed %d: no outlier after 8 s", servers, seed)
@@ -77,13 +78,13 @@ func TestSimulatedDetection(t *testing.T) {
 
 func TestCompare(t *testing.T) {
 	t.Parallel()
-	outcomes := func(attempts, errors uint64, bucket int) *upstream.AttemptCounts {
-		o := &upstream.AttemptCounts{Attempts: attempts, Errors: errors}
-		o.Latency[bucket] = attempts
+	outcomes := func(attempts, errors uint64, bucket int) outcome.Counts {
+		o := outcome.Counts{Attempts: attempts, Errors: errors}
+		o.Latencies[bucket] = attempts
 		return o
 	}
 	for i, c := range []struct {
-		own, others *upstream.AttemptCounts
+		own, others outcome.Counts
 		want        string
 	}{
 		{outcomes(100, 20, 0), outcomes(200, 0, 0), "error rate 20.0% (20 of 100) on this server, compared with 0.0% (0 of 200) on the other servers"},
@@ -111,7 +112,7 @@ func TestCountsSinceIgnoresResets(t *testing.T) {
 	t.Parallel()
 	got := attemptsByAddr{"a": {Attempts: 9, Errors: 3}, "idle": {Attempts: 5}, "reset": {Attempts: 9}, "new": {Attempts: 1}}.
 		increaseSince(attemptsByAddr{"a": {Attempts: 5, Errors: 1}, "idle": {Attempts: 5}, "reset": {Attempts: 5, Errors: 1}})
-	if len(got) != 2 || got["a"] != (upstream.AttemptCounts{Attempts: 4, Errors: 2}) || got["new"].Attempts != 1 {
+	if len(got) != 2 || got["a"] != (outcome.Counts{Attempts: 4, Errors: 2}) || got["new"].Attempts != 1 {
 		t.Error(got)
 	}
 }

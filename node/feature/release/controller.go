@@ -423,8 +423,9 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 // statistics measure the duration of whole requests, not the time to the response header, so the baseline
 // overestimates latency and causes no false rollback.
 func baselineSampleFromStats(c stats.Counts) *canary.Sample {
-	s := &canary.Sample{Errors: c.Errors(), Rejected: c.Classes[4]}
-	successes := c.Requests() - c.Errors()
+	outcomes := c.Sample()
+	s := &canary.Sample{Errors: outcomes.Errors - outcomes.Truncated, Truncated: outcomes.Truncated, Rejected: outcomes.Rejected}
+	successes := outcomes.Total() - s.Errors
 	// Count only successful requests, taking them from the slowest buckets, since the histogram also includes failures.
 	for i, n := range slices.Backward(c.Latency[:]) {
 		s.Latency[i] = min(n, successes)

@@ -37,8 +37,8 @@ const (
 	classFailureZScore = 4.5
 	classFailureHits   = 10
 
-	toleratedErrorRateRatio    = 1.25  // the canary's 5xx rate may be this multiple of the stable upstream's
-	toleratedErrorRateIncrease = 0.001 // the canary's 5xx rate may exceed the stable upstream's by this much
+	toleratedErrorRateRatio    = 1.25  // the canary's error rate may be this multiple of the stable upstream's
+	toleratedErrorRateIncrease = 0.001 // the canary's error rate may exceed the stable upstream's by this much
 	latencyMargin              = 10 * time.Millisecond
 
 	// The canary fails if it rejects this share of the requests that the stable upstream would have served. While the stable upstream
@@ -53,6 +53,7 @@ type comparison struct {
 	stable, candidate *canary.Sample // the totals
 	pairs             []samplePair   // one for each class, or only the totals if the stable upstream's classes are not known
 	hasEnoughRequests bool
+	hasPaddedStable   bool // see compareTotals
 }
 
 // latencyQuantiles lists the quantiles that are compared.
@@ -90,23 +91,42 @@ func (c *comparison) compareTotals() (outcome.Verdict, string) {
 		// The stable upstream gets no new clients. Count its missing requests as successes, and skip the latency comparison.
 		stable.Latency.Record(0, c.minRequests-stable.Requests())
 		c.ignoresLatency = true
+		c.hasPaddedStable = true
 		byErrors.Format = uncomparedErrorsFormat
 	}
 	c.pairs = []samplePair{{stable: &stable, candidate: c.candidate}}
 	return c.comparePairs(byErrors)
 }
 
-const uncomparedErrorsFormat = "5xx rate %[1]v on the canary; the stable upstream has too few requests to compare"
+const uncomparedErrorsFormat = "error rate %[1]v on the canary; the stable upstream has too few requests to compare"
+
+// uncomparedErrorRate is the error rate for a test that has no like requests to compare with. It includes truncated responses only if the
+// canary has far more of them than the stable upstream has or had.
+func (c *comparison) uncomparedErrorRate(s outcome.Sample) outcome.Proportion {
+	reference := c.stable.Outcomes()
+	if !c.stableIsBaseline {
+		reference = reference.Plus(c.baseline.Outcomes())
+	}
+	criteria := outcome.Criteria{MinRatio: unmatchedRateRatio, MinZScore: canaryFailureZScore}
+	if criteria.Compare(c.candidate.Outcomes().TruncationRate(), reference.TruncationRate()).Verdict != outcome.Worse {
+		s = s.ExcusingTruncations()
+	}
+	return s.ErrorRate()
+}
 
 // comparePairs compares the sums of all pairs, weighted so that both sides have the same mix of them.
 func (c *comparison) comparePairs(byErrors outcome.Criteria) (outcome.Verdict, string) {
-	rejections := compareRejections(outcomesOf(c.candidate), outcomesOf(c.stable), c.comparisonCriteria)
+	rejections := compareRejections(c.candidate.Outcomes(), c.stable.Outcomes(), c.comparisonCriteria)
 	if rejections.Verdict == outcome.Worse && c.rejectsLikeRequests() {
 		return outcome.Worse, rejections.Reason()
 	}
-	ours, theirs := standardizedRates(outcome.Sample.ErrorRate, c.pairs...)
+	errorRate := outcome.Sample.ErrorRate
+	if c.hasPaddedStable {
+		errorRate = c.uncomparedErrorRate
+	}
+	ours, theirs := standardizedRates(errorRate, c.pairs...)
 	if theirs.Trials == 0 {
-		ours = outcomesOf(c.candidate).ErrorRate()
+		ours = c.uncomparedErrorRate(c.candidate.Outcomes())
 		byErrors.Format = uncomparedErrorsFormat
 	}
 	worst := byErrors.Compare(ours, theirs)
@@ -177,7 +197,7 @@ func (c *comparison) minTrials() uint64 {
 
 func (c *comparison) errorCriteria() outcome.Criteria {
 	return outcome.Criteria{
-		Format:      "5xx rate %v on the canary, compared with %v on the stable upstream",
+		Format:      "error rate %v on the canary, compared with %v on the stable upstream",
 		MinRatio:    toleratedErrorRateRatio,
 		MinIncrease: toleratedErrorRateIncrease,
 		MinZScore:   canaryFailureZScore,
@@ -194,7 +214,7 @@ func (c *comparison) latencyCriteria() outcome.Criteria {
 func standardizedRates(rate func(outcome.Sample) outcome.Proportion, pairs ...samplePair) (ours, theirs outcome.Proportion) {
 	var strata []outcome.Stratum
 	for _, p := range pairs {
-		strata = append(strata, outcome.StratumOf(rate(outcomesOf(p.candidate)), rate(outcomesOf(p.stable))))
+		strata = append(strata, outcome.StratumOf(rate(p.candidate.Outcomes()), rate(p.stable.Outcomes())))
 	}
 	return outcome.Standardize(strata...)
 }
@@ -204,11 +224,6 @@ func (c *comparison) rejectsLikeRequests() bool {
 	ours, theirs := standardizedRates(outcome.Sample.RejectionRate, c.pairs...)
 	criteria := outcome.Criteria{MinIncrease: maxRejectedShare * (1 - theirs.Rate()), MinZScore: canaryFailureZScore}
 	return criteria.Compare(ours, theirs).Verdict == outcome.Worse
-}
-
-func outcomesOf(s *canary.Sample) outcome.Sample {
-	total := s.Requests()
-	return outcome.SampleOf(total, s.Errors, min(s.Rejected, total-s.Errors))
 }
 
 // compareRejections tests whether the canary answers with 4xx where the stable upstream would have served the request.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/canary"
 )
@@ -42,10 +43,13 @@ func (s *simulatedSite) request(side canary.Side, route simulatedRoute, hasSessi
 	path = strings.Replace(path, "NAME", string(rune('a'+s.rng.IntN(8))), 1)
 	counters := s.split.ClassCounters(side, []byte("GET"), []byte(path), hasSession)
 	latency := time.Duration(route.medianMS * math.Exp(s.rng.NormFloat64()/2) * float64(time.Millisecond))
-	if s.rng.Float64() < route.rejected {
-		counters.RecordRejection(latency)
-	} else {
-		counters.Record(s.rng.Float64() < route.errors, latency)
+	switch {
+	case s.rng.Float64() < route.rejected:
+		counters.Record(outcome.Rejected, latency)
+	case s.rng.Float64() < route.errors:
+		counters.Record(outcome.Failed, latency)
+	default:
+		counters.Record(outcome.Served, latency)
 	}
 }
 

@@ -183,7 +183,8 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample, class
 	rec := LogEntry{Time: now, Sides: r.comparisonStats(samples), Route: route}
 	switch {
 	case verdict == outcome.Worse:
-		rec.Text = fmt.Sprintf("rolled back at %d%%: %s", percent, reason)
+		outcomes := samples[canary.Canary].Outcomes()
+		rec.Text = fmt.Sprintf("rolled back at %d%%: %s%s", percent, reason, outcome.TruncationNote(outcomes.Truncated, outcomes.Errors))
 		r.recordStateChange(RolledBack, rec)
 	case r.State == Paused:
 		return `paused until "weir release resume"`

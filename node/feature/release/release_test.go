@@ -56,7 +56,7 @@ func TestDecide(t *testing.T) {
 			stable:    good,
 			candidate: good,
 			elapsed:   over,
-			want: "advanced from 5% to 25%: 5xx rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) " +
+			want: "advanced from 5% to 25%: error rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) " +
 				"on the stable upstream; p95 latency 20.3 ms on the canary, compared with 20.3 ms on the stable upstream",
 		},
 		{stable: good, candidate: sample(99, 9, 0), elapsed: over, want: "waiting for requests: the canary has received 99 of the 100 needed"},
@@ -64,7 +64,7 @@ func TestDecide(t *testing.T) {
 		{
 			stable:    good,
 			candidate: sample(100, 50, ms),
-			want:      "rolled back at 5%: 5xx rate 50.0% (50 of 100) on the canary, compared with 0.0% (0 of 1000) on the stable upstream",
+			want:      "rolled back at 5%: error rate 50.0% (50 of 100) on the canary, compared with 0.0% (0 of 1000) on the stable upstream",
 		},
 		{stable: sample(1000, 500, ms), candidate: sample(100, 50, ms), elapsed: over, want: "advanced"},
 		{stable: sample(1000, 10, ms), candidate: sample(100, 5, ms), elapsed: over, want: "waiting for a larger sample"},
@@ -84,7 +84,7 @@ func TestDecide(t *testing.T) {
 			steps:     []int{100},
 			candidate: sample(100, 0, time.Second),
 			elapsed:   over,
-			want:      "promoted after 100%: 5xx rate 0.0% (0 of 100) on the canary; the stable upstream has too few requests",
+			want:      "promoted after 100%: error rate 0.0% (0 of 100) on the canary; the stable upstream has too few requests",
 		},
 		{steps: []int{100}, candidate: sample(100, 50, ms), want: "rolled back"},
 		{steps: []int{100}, baseline: new(sample(1000, 500, ms)), candidate: sample(100, 50, ms), elapsed: over, want: "promoted"},
@@ -241,7 +241,7 @@ func TestClearFailureStopsReleaseEarly(t *testing.T) {
 		candidate canary.Sample
 		want      string
 	}{
-		"errors":    {sample(98, 25, 0), "rolled back at 5%: 5xx rate 25.5% (25 of 98) on the canary"},
+		"errors":    {sample(98, 25, 0), "rolled back at 5%: error rate 25.5% (25 of 98) on the canary"},
 		"all 404":   {rejecting(230, 230), "rolled back at 5%: 4xx rate 100.0% (230 of 230) on the canary"},
 		"a scanner": {rejecting(900, 670), "started"},
 	} {

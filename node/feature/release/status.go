@@ -42,7 +42,7 @@ type RequestStats struct {
 }
 
 func requestStatsOf(s *canary.Sample) RequestStats {
-	return RequestStats{s.Requests(), s.Errors, stats.Milliseconds(s.Latency.Quantile(0.5)), stats.Milliseconds(s.Latency.Quantile(0.95))}
+	return RequestStats{s.Requests(), s.Outcomes().Errors, stats.Milliseconds(s.Latency.Quantile(0.5)), stats.Milliseconds(s.Latency.Quantile(0.95))}
 }
 
 func (r *Release) comparisonStats(samples *[2]canary.Sample) *ComparisonStats {

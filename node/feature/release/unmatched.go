@@ -43,12 +43,12 @@ func nextBaseline(stable canary.Sample, classes []*classSamples) *canary.Sample 
 // unmatchedFailure returns why the canary fails by its unmatched requests, or "".
 func (c *comparison) unmatchedFailure() string {
 	unmatched := slices.DeleteFunc(slices.Clone(c.pairs), func(p samplePair) bool { return !p.isUnmatched() })
-	before := outcomesOf(c.baseline)
-	failed := c.unexplained(unmatched, outcome.Sample.ErrorRate)
+	before := c.baseline.Outcomes()
+	failed := c.unexplained(unmatched, c.uncomparedErrorRate)
 	ofAll := outcome.Proportion{Hits: failed.Hits, Trials: c.allRequests}
-	hasRisen := c.errorCriteria().Compare(ofAll, before.ErrorRate()).Verdict == outcome.Worse
+	hasRisen := c.errorCriteria().Compare(ofAll, c.uncomparedErrorRate(before)).Verdict == outcome.Worse
 	if hasRisen || c.isSignificant(failed, maxUnmatchedErrorShare) {
-		return fmt.Sprintf("5xx rate %v on the canary, compared with %v earlier on the stable upstream", failed, before.ErrorRate())
+		return fmt.Sprintf("error rate %v on the canary, compared with %v earlier on the stable upstream", failed, before.ErrorRate())
 	}
 	if c.percent < 100 {
 		return ""
@@ -65,11 +65,11 @@ func (c *comparison) unmatchedFailure() string {
 func (c *comparison) unexplained(unmatched []samplePair, rate func(outcome.Sample) outcome.Proportion) outcome.Proportion {
 	bad := outcome.Proportion{Trials: c.candidate.Requests()}
 	for _, p := range unmatched {
-		if ours := rate(outcomesOf(p.candidate)); ours.Rate() > unmatchedRateRatio*rate(outcomesOf(p.stable)).Rate() {
+		if ours := rate(p.candidate.Outcomes()); ours.Rate() > unmatchedRateRatio*rate(p.stable.Outcomes()).Rate() {
 			bad.Hits += ours.Hits
 		}
 	}
-	if float64(bad.Hits) <= unmatchedRateRatio*rate(outcomesOf(c.baseline)).Rate()*float64(c.allRequests) {
+	if float64(bad.Hits) <= unmatchedRateRatio*rate(c.baseline.Outcomes()).Rate()*float64(c.allRequests) {
 		bad.Hits = 0
 	}
 	bad.Hits = min(bad.Hits, bad.Trials) // a node reads its classes after its totals

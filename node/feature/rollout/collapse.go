@@ -19,7 +19,7 @@ const (
 
 // quietTail returns the intervals at the end of recent in which hardly any client was served, if baseline makes so many of them
 // improbable. It counts intervals instead of requests, because requests come in bursts.
-func quietTail(baseline, recent trafficHistory, kind outcome.Kind, minZScore float64) trafficHistory {
+func quietTail(baseline, recent trafficHistory, kind outcome.TrafficKind, minZScore float64) trafficHistory {
 	threshold := quietShare * baseline.servedPerSecond(kind)
 	isQuiet := func(h trafficHistory, i int) bool { return h[i:i+1].servedPerSecond(kind) < threshold }
 	var usual outcome.Proportion
@@ -44,7 +44,7 @@ func quietTail(baseline, recent trafficHistory, kind outcome.Kind, minZScore flo
 }
 
 // hasEnded reports whether the traffic in h had already collapsed at its end.
-func (h trafficHistory) hasEnded(kind outcome.Kind) bool {
+func (h trafficHistory) hasEnded(kind outcome.TrafficKind) bool {
 	start := len(h)
 	for start > 0 && h[start-1].Traffic[kind].Served == 0 {
 		start--
@@ -54,7 +54,7 @@ func (h trafficHistory) hasEnded(kind outcome.Kind) bool {
 
 // collapse is a period in which the canary has served hardly any clients of one kind.
 type collapse struct {
-	kind            outcome.Kind
+	kind            outcome.TrafficKind
 	baseline, quiet trafficHistory
 
 	sinceActivation           trafficHistory
@@ -105,7 +105,7 @@ const minFailuresInCollapse = 3
 
 // failuresRose reports whether failures are more than twice as frequent as before. Malformed requests come from scanners at
 // any time, so they say nothing about the version.
-func (c *collapse) failuresRose(kind outcome.Kind) bool {
+func (c *collapse) failuresRose(kind outcome.TrafficKind) bool {
 	before, lengthBefore := c.baseline.sum(kind)
 	now, length := c.sinceActivation.sum(kind)
 	before = before.WithoutMalformed()

@@ -31,7 +31,7 @@ type Host interface {
 	// Traffic returns what the node's clients have experienced since it started.
 	Traffic() outcome.Traffic
 	// InFlight returns the number of requests or stream sessions that have not ended.
-	InFlight(outcome.Kind) int
+	InFlight(outcome.TrafficKind) int
 	// Ingress returns the addresses at which clients reach the node.
 	Ingress() Ingress
 	// IsDraining reports whether an operator has steered the clients away from the node.

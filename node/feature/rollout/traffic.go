@@ -25,7 +25,7 @@ type trafficInterval struct {
 type trafficHistory []trafficInterval
 
 // sum returns the outcomes of one kind, and the time in which they occurred.
-func (h trafficHistory) sum(kind outcome.Kind) (total outcome.Sample, length time.Duration) {
+func (h trafficHistory) sum(kind outcome.TrafficKind) (total outcome.Sample, length time.Duration) {
 	for i := range h {
 		total = total.Plus(h[i].Traffic[kind])
 		length += h[i].Length
@@ -34,7 +34,7 @@ func (h trafficHistory) sum(kind outcome.Kind) (total outcome.Sample, length tim
 }
 
 // servedPerSecond returns the rate at which clients were served.
-func (h trafficHistory) servedPerSecond(kind outcome.Kind) float64 {
+func (h trafficHistory) servedPerSecond(kind outcome.TrafficKind) float64 {
 	total, length := h.sum(kind)
 	return perSecond(total.Served, length)
 }
@@ -61,7 +61,7 @@ func (h trafficHistory) split(period time.Duration) (earlier, last trafficHistor
 }
 
 // sinceFirstClient returns h without the intervals before its traffic began, which would understate the rate.
-func (h trafficHistory) sinceFirstClient(kind outcome.Kind) trafficHistory {
+func (h trafficHistory) sinceFirstClient(kind outcome.TrafficKind) trafficHistory {
 	for len(h) > 0 && h[0].Traffic[kind].Total() == 0 {
 		h = h[1:]
 	}

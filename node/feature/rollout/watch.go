@@ -34,7 +34,7 @@ const (
 
 // watchedKinds lists what the watch compares. The formats take the rate with the new version, and the rate before.
 var watchedKinds = []struct {
-	kind                     outcome.Kind
+	kind                     outcome.TrafficKind
 	name, errors, rejections string
 }{
 	{outcome.Requests, "requests", "client-facing errors rose", "requests that got a 4xx status or no response rose"},
@@ -47,7 +47,7 @@ type canaryBaseline struct {
 	traffic  trafficHistory
 	ingress  Ingress
 	draining bool
-	inFlight map[outcome.Kind]int
+	inFlight map[outcome.TrafficKind]int
 }
 
 // canaryObservation tracks what the clients of the canary node experience while it alone runs a new configuration.
@@ -58,8 +58,8 @@ type canaryObservation struct {
 	before             canaryBaseline // without the requests for closedLocations
 	closedLocations    closedLocations
 
-	endedByItself map[outcome.Kind]bool // the traffic has collapsed, but not because of the version
-	diversion     string                // why clients now go to other nodes, or ""
+	endedByItself map[outcome.TrafficKind]bool // the traffic has collapsed, but not because of the version
+	diversion     string                       // why clients now go to other nodes, or ""
 	divertedSince time.Time
 
 	failureReason, summary string
@@ -78,8 +78,8 @@ func (s *Service) recordBaseline(c *versionCatalog) {
 	if _, isRunning := s.ActiveVersion(); !s.isCanary(c) || !isRunning {
 		return
 	}
-	before := canaryBaseline{ingress: s.Host.Ingress(), draining: s.Host.IsDraining(), inFlight: map[outcome.Kind]int{}}
-	for _, kind := range []outcome.Kind{outcome.Requests, outcome.Sessions} {
+	before := canaryBaseline{ingress: s.Host.Ingress(), draining: s.Host.IsDraining(), inFlight: map[outcome.TrafficKind]int{}}
+	for _, kind := range []outcome.TrafficKind{outcome.Requests, outcome.Sessions} {
 		before.inFlight[kind] = s.Host.InFlight(kind)
 	}
 	total := s.Host.Traffic()
@@ -106,7 +106,7 @@ func (a *localRolloutState) beginWatchLocked(r *storedRollout, total outcome.Tra
 		totalAtStart:    total,
 		before:          before,
 		closedLocations: closed,
-		endedByItself:   map[outcome.Kind]bool{},
+		endedByItself:   map[outcome.TrafficKind]bool{},
 	}
 }
 
@@ -194,7 +194,8 @@ func firstMissing(before, after []string) string {
 	return ""
 }
 
-// compareErrors returns how the errors have risen, or "". Without earlier traffic, the rate before counts as zero.
+// compareErrors returns how the errors have risen, or "". Without earlier traffic, the rate before counts as zero, and
+// truncations do not count.
 func compareErrors(before trafficHistory, after trafficInterval) string {
 	for _, k := range watchedKinds {
 		criteria := outcome.Criteria{
@@ -204,12 +205,17 @@ func compareErrors(before trafficHistory, after trafficInterval) string {
 			MinZScore:   minZScore,
 		}
 		baseline, _ := before.sum(k.kind)
+		sample := after.Traffic[k.kind]
+		if baseline.Total() < minRequestsToEvaluateCanary {
+			baseline = baseline.ExcusingTruncations()
+			sample = sample.ExcusingTruncations()
+		}
 		if baseline.Total() < minRequestsToEvaluateCanary && baseline.Errors == 0 {
 			baseline = outcome.Sample{Served: 1e9}
 			criteria.Format = k.errors + " from none to %[1]v"
 		}
-		if r := criteria.Compare(after.Traffic[k.kind].ErrorRate(), baseline.ErrorRate()); r.Verdict == outcome.Worse {
-			return r.Reason()
+		if r := criteria.Compare(sample.ErrorRate(), baseline.ErrorRate()); r.Verdict == outcome.Worse {
+			return r.Reason() + outcome.TruncationNote(sample.Truncated, sample.Errors)
 		}
 	}
 	return ""

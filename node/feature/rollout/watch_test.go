@@ -54,10 +54,10 @@ func (n *testNode) clients() testClients {
 	return n.testClients
 }
 
-func (n *testNode) InFlight(outcome.Kind) int { return n.clients().inFlight }
-func (n *testNode) Ingress() Ingress          { return n.clients().ingress }
-func (n *testNode) IsDraining() bool          { return n.clients().draining }
-func (n *testNode) IsReady() bool             { return !n.IsDraining() }
+func (n *testNode) InFlight(outcome.TrafficKind) int { return n.clients().inFlight }
+func (n *testNode) Ingress() Ingress                 { return n.clients().ingress }
+func (n *testNode) IsDraining() bool                 { return n.clients().draining }
+func (n *testNode) IsReady() bool                    { return !n.IsDraining() }
 
 // setClients changes the node's clients from now on.
 func (n *testNode) setClients(perSecond outcome.Traffic, change func(*testClients)) {

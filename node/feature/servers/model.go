@@ -63,8 +63,7 @@ type Peer struct {
 	Active          int    `json:"active"`
 	Requests        uint64 `json:"requests"`
 	Fails           uint64 `json:"fails"`
-	// Responses is the number of responses, and ResponseMS the sum of their latencies. Errors counts 5xx responses and
-	// attempts without a response.
+	// Responses is the number of responses, and ResponseMS the sum of their latencies. Errors is that of outcome.Counts.
 	Responses  uint64 `json:"responses" wire:"replies"`
 	ResponseMS int64  `json:"response_ms"`
 	Errors     uint64 `json:"errors"`

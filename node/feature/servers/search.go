@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
@@ -284,27 +283,27 @@ func (svc *Service) localServerCounters(wanted url.Values) nodeServerCounters {
 		out.Queued[conf.Key()] = u.QueuedRequests
 		for i := range u.Pool.Peers {
 			p := &u.Pool.Peers[i]
-			out.Servers[PlusID(p.ID)] = serverCountersOf(&u, p, checks[p.Addr])
+			out.Servers[PlusID(p.ID)] = serverCountersOf(p, checks[p.Addr])
 		}
 	}
 	return out
 }
 
-func serverCountersOf(u *lb.UpstreamStatus, p *upstream.PeerStatus, checks health.CheckCounts) ServerCounters {
+func serverCountersOf(p *upstream.PeerStatus, checks health.CheckCounts) ServerCounters {
 	counters := ServerCounters{
 		Time:         admin.FormatTime(time.Now()),
 		Active:       p.ActiveRequests,
 		Requests:     p.Requests,
-		Errors:       u.PeerErrorCount(p),
+		Errors:       p.Outcomes.Errors,
 		Responses:    map[string]uint64{},
 		Unavail:      p.TimesDisabled,
 		Sent:         p.BytesSent,
 		Received:     p.BytesReceived,
-		ResponseMS:   p.Latencies.Sum.Seconds() * 1000,
+		Timed:        p.Outcomes.Latencies.Count(),
+		ResponseMS:   p.Outcomes.TotalLatency().Seconds() * 1000,
 		Checks:       checks.Checks,
 		FailedChecks: checks.Fails,
 	}
-	p.Latencies.EachBucket(func(_ time.Duration, upTo uint64) { counters.Timed = upTo })
 	for status, n := range p.Responses {
 		if status > 0 {
 			counters.Responses[strconv.Itoa(status)] = n

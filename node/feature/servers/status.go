@@ -112,7 +112,7 @@ func upstreamStatus(u *lb.UpstreamStatus, edits *state.UpstreamEdits) Upstream {
 			Active:   p.ActiveRequests,
 			Requests: p.Requests,
 			Fails:    p.Fails,
-			Errors:   u.PeerErrorCount(&p),
+			Errors:   p.Outcomes.Errors,
 		}
 		addResponseStats(&peer, &p)
 		peer.Locality = p.Locality
@@ -157,8 +157,8 @@ func upstreamStatus(u *lb.UpstreamStatus, edits *state.UpstreamEdits) Upstream {
 
 // addResponseStats sets to.Responses and to.ResponseMS from peer p's latency histogram.
 func addResponseStats(to *Peer, p *upstream.PeerStatus) {
-	p.Latencies.EachBucket(func(_ time.Duration, upTo uint64) { to.Responses = upTo })
-	to.ResponseMS = p.Latencies.Sum.Milliseconds()
+	to.Responses = p.Outcomes.Latencies.Count()
+	to.ResponseMS = p.Outcomes.TotalLatency().Milliseconds()
 }
 
 // countListedPeers counts the peers of an upstream, without those that only drain_removed keeps.

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -180,11 +181,9 @@ func (c *clusterUsage) addRollDetails(u *idle.UpstreamUsage) {
 			maps.Copy(u.NodeStickyMisses[name], node.StickyMisses[key])
 		}
 	}
-	new(upstream.LatencyHistogram).EachBucket(func(bound time.Duration, _ uint64) {
-		if bound > 0 {
-			u.LatencyBoundsMS = append(u.LatencyBoundsMS, bound.Milliseconds())
-		}
-	})
+	for _, bound := range outcome.LatencyBounds {
+		u.LatencyBoundsMS = append(u.LatencyBoundsMS, bound.Milliseconds())
+	}
 }
 
 // IdleStatus returns the use of an upstream by all nodes.

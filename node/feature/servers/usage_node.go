@@ -3,14 +3,13 @@ package servers
 import (
 	"cmp"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/idle"
-	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -112,7 +111,10 @@ func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string, withC
 		usage.Requests += p.Requests
 		usage.Fails += p.Fails
 		if withCounts {
-			usage.Counts = new(countsOf(&u, p).Plus(*cmp.Or(usage.Counts, &idle.Counts{})))
+			usage.Counts = new(p.Outcomes.Plus(*cmp.Or(usage.Counts, &outcome.Counts{})))
+			if u.Config.Stream { // the duration of a session is no latency
+				usage.Counts.SetLatencies(outcome.Histogram{}, 0)
+			}
 		}
 		byAddr[p.Addr] = usage
 	}
@@ -128,26 +130,6 @@ func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string, withC
 		byAddr[check.Peer.Addr] = usage
 	}
 	return byAddr
-}
-
-func countsOf(u *lb.UpstreamStatus, p *upstream.PeerStatus) idle.Counts {
-	if u.Config.Stream { // a session may last for any time, so it counts from its start
-		return idle.Counts{Attempts: p.Requests, Errors: u.PeerErrorCount(p)}
-	}
-	c := idle.Counts{Errors: u.PeerErrorCount(p), Latencies: p.Latencies.Buckets(), LatencySumMS: uint64(p.Latencies.Sum.Milliseconds())}
-	for status, n := range p.Responses {
-		c.Attempts += n
-		if status/100 == 4 {
-			c.Rejected += n
-		}
-		if status == http.StatusServiceUnavailable {
-			c.Unavailable += n
-		}
-	}
-	for len(c.Latencies) > 0 && c.Latencies[len(c.Latencies)-1] == 0 {
-		c.Latencies = c.Latencies[:len(c.Latencies)-1]
-	}
-	return c
 }
 
 // rollTracker remembers when each roll last asked for the usage, so that another one can tell whether it still runs.
