@@ -1,12 +1,12 @@
 package errorlog
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"sync"
 	"time"
-
-	"github.com/weir-lb/weir/internal/jsonescape"
 )
 
 // JSONTimeLayout is the layout of timestamps in JSON logs: ISO 8601 with milliseconds.
@@ -36,9 +36,8 @@ func (l *Logger) appendJSONLine(dst []byte, level Level, conn uint64, message st
 	for {
 		dst = dst[:start]
 		for _, f := range members {
-			dst = append(dst, `,"`+f.Name+`":"`...)
-			dst = jsonescape.Append(dst, appendPrintable(nil, string(f.Value[:min(len(f.Value), limit)])))
-			dst = append(dst, '"')
+			dst = append(dst, `,"`+f.Name+`":`...)
+			dst = appendJSONString(dst, appendPrintable(nil, string(f.Value[:min(len(f.Value), limit)])))
 		}
 		if len(dst)+len(end) <= maxLineLen {
 			return append(dst, end...)
@@ -50,4 +49,12 @@ func (l *Logger) appendJSONLine(dst []byte, level Level, conn uint64, message st
 			members = members[:len(members)-1]
 		}
 	}
+}
+
+func appendJSONString(dst, text []byte) []byte {
+	buf := bytes.NewBuffer(dst)
+	encoder := json.NewEncoder(buf)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(string(text)) // that cannot fail for a string and a buffer
+	return bytes.TrimSuffix(buf.Bytes(), []byte("\n"))
 }
