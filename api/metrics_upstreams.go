@@ -7,10 +7,10 @@ import (
 	"strconv"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )

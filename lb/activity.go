@@ -1,6 +1,6 @@
 package lb
 
-import "github.com/weir-lb/weir/internal/activity"
+import "github.com/weir-lb/weir/lb/activity"
 
 // TakeUpstreamActivity calls upstream.Table.TakeActivity. Only one reader may use it.
 func (b *Balancer) TakeUpstreamActivity() []activity.Upstream { return b.upstreamTable.TakeActivity() }

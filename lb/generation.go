@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/loadsync"
 	"github.com/weir-lb/weir/lb/accesslog"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/cache/store"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/loadsync"
 	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/proxy"

@@ -10,11 +10,11 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/hostsfile"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/htpasswd"
 	"github.com/weir-lb/weir/lb/httpserver"
+	"github.com/weir-lb/weir/lb/internal/hostsfile"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"

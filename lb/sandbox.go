@@ -13,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/configblocks"
-	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/lb/access"
+	"github.com/weir-lb/weir/lb/dryrun"
 	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/request"
 )

@@ -1,8 +1,8 @@
 package lb
 
 import (
-	"github.com/weir-lb/weir/internal/loadsync"
 	"github.com/weir-lb/weir/lb/limit"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // SharedLoadZones returns the upstreams and limit_conn zones whose load is shared with the cluster. The names are the same on all nodes.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/wire"

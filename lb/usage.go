@@ -2,8 +2,8 @@ package lb
 
 import (
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/stickymiss"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/wire"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/history"

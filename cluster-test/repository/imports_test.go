@@ -11,18 +11,18 @@ import (
 func packageLayers() [][]string {
 	return [][]string{
 		{
-			"docs", "internal/devpath", "internal/nginxdiff", "internal/outcome", "internal/retry", "internal/sustained",
+			"docs", "internal/devpath", "internal/nginxdiff", "lb/outcome", "internal/retry", "internal/sustained",
 			"lb/internal/websocket", "lb/internal/window",
 		},
 		{
-			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
-			"internal/activity", "internal/buildinfo", "internal/rollreport",
-			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/tick", "internal/worklist",
+			"internal/ascii", "internal/fifo", "lb/internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
+			"lb/activity", "internal/buildinfo", "internal/rollreport",
+			"internal/hook", "lb/idle", "internal/netif", "internal/resolvconf", "internal/tick", "lb/internal/worklist",
 		},
 		{"internal/stickymiss", "node/internal/nft"},
-		{"node/internal/arptable", "internal/host", "internal/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
+		{"node/internal/arptable", "internal/host", "lb/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
 		{
-			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile",
+			"internal/confine", "internal/durable", "internal/errno", "lb/internal/hostsfile",
 			"internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
@@ -38,7 +38,7 @@ func packageLayers() [][]string {
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
 			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
 			"node/bgp", "node/bundle", "node/feature/acme/acmedns", "node/transport", "node/vip",
-			"internal/dryrun", "internal/redact",
+			"lb/dryrun", "internal/redact",
 		},
 		{
 			"config/reference/generate", "consensus",
@@ -80,7 +80,7 @@ func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/sticky": {"config"},
 		"lb/upstream": {
-			"config", "internal/activity", "internal/idle", "internal/loadsync", "internal/outcome", "internal/stickymiss", "internal/worklist",
+			"config", "lb/activity", "lb/idle", "lb/loadsync", "lb/outcome", "internal/stickymiss", "lb/internal/worklist",
 			"lb/sticky",
 		},
 		"lb/client": {"lb/tlsconfig", "lb/listen", "lb/wire", "lb/worker"}, // and therefore no HTTP

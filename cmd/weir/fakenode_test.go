@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/testing/controltest"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/failover"

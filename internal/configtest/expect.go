@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // expectation is a line of the form "[no] [RECEIVER] SUBJECT [NAME] [VALUE | ~ REGEX]".

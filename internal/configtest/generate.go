@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // formatTest returns the text of a test that expects the logged status, or "".

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/configblocks"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // Generated tests do not expect these fields, which belong to the connection, the file's version or weir's.

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/internal/suggest"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // Test is a request and what is expected of it.

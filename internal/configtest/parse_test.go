@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 const get = "GET http://a/\n"

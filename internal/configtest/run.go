@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // Sandbox serves the requests of tests; see lb.Sandbox.

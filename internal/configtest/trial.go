@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // verdict is how a result relates to the logged status. A larger one explains the log better.

@@ -3,7 +3,7 @@ package roll
 import (
 	"slices"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // isAvailable reports whether a server takes new clients on every node.

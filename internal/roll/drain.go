@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // WaitOptions says how to wait for a drained server.

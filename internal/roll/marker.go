@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // marker is the reason of the admin state that a roll sets, such as "roll 5f3a9c01; was drain: disk" (docs/internals/formats.md).

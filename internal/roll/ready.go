@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // missingNodeTimeout is how long a restarted server is kept from new clients because a node does not respond, as during its upgrade.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // Related is a further way to a backend that a command has named: its other address, or one of its addresses in another upstream.

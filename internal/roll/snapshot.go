@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // target is an address in an upstream.

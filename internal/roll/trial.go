@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // Errors are not independent: they come in bursts, and a sticky user brings all of theirs to one server. So a significant difference only

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/rollreport"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // unit is what one run of the command restarts: a backend, or all backends of a host.

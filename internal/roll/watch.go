@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // WatchOptions says how a roll judges the servers that it has restarted. The zero value looks at errors and health checks.

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // site sends requests without sessions to a fakeCluster, from a minute before a roll on.

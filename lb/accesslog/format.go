@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/jsonescape"
+	"github.com/weir-lb/weir/lb/internal/jsonescape"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

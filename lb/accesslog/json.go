@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/jsonescape"
+	"github.com/weir-lb/weir/lb/internal/jsonescape"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

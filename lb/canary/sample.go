@@ -3,7 +3,7 @@ package canary
 import (
 	"encoding/json"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/stats"
 )
 

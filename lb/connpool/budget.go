@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/worklist"
+	"github.com/weir-lb/weir/lb/internal/worklist"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/internal/worklist"
+	"github.com/weir-lb/weir/lb/internal/worklist"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )

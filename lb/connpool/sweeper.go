@@ -1,6 +1,6 @@
 package connpool
 
-import "github.com/weir-lb/weir/internal/worklist"
+import "github.com/weir-lb/weir/lb/internal/worklist"
 
 // Sweeper sweeps the pools that have connections to check. The others cost it nothing. The zero value is ready to use.
 type Sweeper struct {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/worklist"
+	"github.com/weir-lb/weir/lb/internal/worklist"
 )
 
 func TestSweeperForgetsPoolWithoutConnections(t *testing.T) {

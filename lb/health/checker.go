@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/internal/worklist"
 	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/internal/worklist"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

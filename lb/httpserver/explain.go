@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/client"
+	"github.com/weir-lb/weir/lb/dryrun"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/configblocks"
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
 )

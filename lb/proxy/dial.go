@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 )
 
 // lazyDialCtx is the context for dialing a peer. It ends after proxy_connect_timeout or when the client disconnects.

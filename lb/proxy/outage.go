@@ -3,8 +3,8 @@ package proxy
 import (
 	"context"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )

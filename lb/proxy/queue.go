@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/variable"
 	"github.com/weir-lb/weir/lb/wire"

@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/cgi"
 	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/dryrun"
 	"github.com/weir-lb/weir/lb/http1"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
 )

@@ -3,7 +3,7 @@ package proxy
 import (
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
 )

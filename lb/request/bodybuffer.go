@@ -12,8 +12,8 @@ import (
 	"unsafe"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/wire"
 )
 

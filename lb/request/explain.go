@@ -3,8 +3,8 @@ package request
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/dryrun"
 )
 
 // Explanation is the trace of a simulated request (`weir explain`). Such a request never reaches a peer, a client or a

@@ -9,9 +9,9 @@ import (
 	"github.com/lestrrat-go/strftime"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/variable"
 )

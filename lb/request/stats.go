@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/stats"
 )
 

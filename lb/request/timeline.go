@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 )
 
 var limitRateCause = WaitCause{Stage: activity.StageDirective, Directive: "limit_rate"}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/wire"
 )

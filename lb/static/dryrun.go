@@ -4,7 +4,7 @@ import (
 	"io/fs"
 	"syscall"
 
-	"github.com/weir-lb/weir/internal/dryrun"
+	"github.com/weir-lb/weir/lb/dryrun"
 	"github.com/weir-lb/weir/lb/request"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/jsonescape"
+	"github.com/weir-lb/weir/lb/internal/jsonescape"
 	"github.com/weir-lb/weir/lb/request"
 )
 

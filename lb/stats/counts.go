@@ -3,7 +3,7 @@ package stats
 import (
 	"math"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // Counts holds the cumulative request counters of one server, location or upstream, or of the total. It takes 2 KB, so

@@ -1,6 +1,6 @@
 package stats
 
-import "github.com/weir-lb/weir/internal/outcome"
+import "github.com/weir-lb/weir/lb/outcome"
 
 // recordFailure counts a request or session of s that was not served.
 func (h *counterShard) recordFailure(s *Series, r *RequestResult) {

@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
-	"github.com/weir-lb/weir/internal/worklist"
+	"github.com/weir-lb/weir/lb/internal/worklist"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // SeriesKind is what a statistics series counts requests for: a server, a location, an upstream or the total.

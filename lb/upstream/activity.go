@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/activity"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/activity"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // updateOutcomes returns the peer's counts for a change, which the next TakeActivity reports. The lock must be held.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // With "zone … sync", a request chooses its peer as on one machine. If its process has no slot there, it claims one and waits. What it

@@ -2,7 +2,7 @@ package upstream
 
 import (
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // choice is a peer that the balancing method has selected for a request, which may still lack a slot there. It is zero if there is none.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // Addr is a peer's address: an IP address and port, or a Unix socket if Path is set.

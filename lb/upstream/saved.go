@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/stickymiss"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // SavedUpstream is the state of an upstream that is handed to the new process during a binary upgrade. Timestamps are

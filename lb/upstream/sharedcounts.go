@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // A count is outdated when it reaches the other nodes. If they relied on it although its requests have ended, they would all choose the same

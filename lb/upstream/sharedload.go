@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // sharedLoad connects an upstream with "zone … sync" to the other processes of the cluster. It implements loadsync.Zone. sharedcounts.go

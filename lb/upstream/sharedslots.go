@@ -3,7 +3,7 @@ package upstream
 import (
 	"time"
 
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // A slot is unused while it moves, so a strict order across the nodes would waste much of a fast server's time. A process may therefore

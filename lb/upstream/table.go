@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/activity"
-	"github.com/weir-lb/weir/internal/worklist"
+	"github.com/weir-lb/weir/lb/activity"
+	"github.com/weir-lb/weir/lb/internal/worklist"
 )
 
 // Table holds the active upstreams by name. An upstream keeps its runtime state across reloads as long as it stays in

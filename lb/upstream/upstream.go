@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/worklist"
+	"github.com/weir-lb/weir/lb/internal/worklist"
 )
 
 // Upstream is the long-lived state of an upstream across reloads and membership changes: its inputs and the Pool built

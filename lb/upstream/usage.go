@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // pastUses holds the use of addresses that the active peer records do not show: that through removed peers, and that by the old

@@ -3,7 +3,7 @@ package upstream
 import (
 	"testing"
 
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 const usedAddr = "10.0.0.1:80"

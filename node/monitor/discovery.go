@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/node/history"
 )
 

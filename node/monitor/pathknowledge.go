@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/stats"
 )
 

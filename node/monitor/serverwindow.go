@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // A server is compared with its peers over two periods. The short one shows a sudden failure, which older successes would dilute, and

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/activity"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )

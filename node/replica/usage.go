@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 )
 
 // usageReport lists the upstream servers that a replica uses, or has used since its previous report.

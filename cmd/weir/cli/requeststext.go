@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node/monitor"
 )

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/roll"
 	"github.com/weir-lb/weir/internal/rollreport"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/rolls"

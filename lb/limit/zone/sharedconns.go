@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 )
 
 // sharedConns connects a limit_conn_zone with the sync parameter to the other processes of the cluster. It implements loadsync.Zone.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/lbtest"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/zone"
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/node/admin"
 )
 

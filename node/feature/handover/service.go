@@ -20,9 +20,9 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/failover"

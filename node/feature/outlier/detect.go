@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // attemptsByAddr holds the counts of proxy attempts to an upstream's servers, by server address.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // simulatedRoute is a route of an application. ID and NAME in its path stand for a random number and word.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/stats"
 )
 

@@ -3,7 +3,7 @@ package rollout
 import (
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // A version that clients cannot reach causes no errors on the node; it only makes the traffic stop. So does the end of a load

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // A broken location may have too little of the traffic to show in the total, so the watch also judges each location of the previous

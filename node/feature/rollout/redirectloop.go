@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // Some sites redirect a request to its own URL on purpose, for example to set a cookie, so the watch only warns of new such redirects.

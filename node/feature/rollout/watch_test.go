@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/lb/outcome"
 )
 
 // testClients simulates the clients of a testNode. By default they send 100 requests per second, which all fail while the text of

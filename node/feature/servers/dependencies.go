@@ -7,11 +7,11 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )

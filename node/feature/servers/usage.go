@@ -15,8 +15,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/internal/idle"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/idle"
-	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

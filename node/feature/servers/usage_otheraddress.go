@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/loadsync"
 	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb/loadsync"
 	"github.com/weir-lb/weir/node/admin"
 )
 

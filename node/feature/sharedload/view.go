@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/internal/loadsync"
+	"github.com/weir-lb/weir/lb/loadsync"
 	"github.com/weir-lb/weir/node/admin"
 )
 

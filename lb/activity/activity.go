@@ -2,7 +2,7 @@
 // found a free server, which requests wait, and which servers discovery has changed.
 package activity
 
-import "github.com/weir-lb/weir/internal/outcome"
+import "github.com/weir-lb/weir/lb/outcome"
 
 // Rejection is the limit because of which a request got no server.
 type Rejection uint8
