@@ -24,7 +24,7 @@ type NodeMeta struct {
 	Refused    bool // the node is excluded from Raft until an operator intervenes
 	// Impairments holds four bits for the capabilities that the node lacks; see package node/capability.
 	Impairments uint8
-	// Addresses is the node's virtual IP status, encoded by package node/vip in at most 255 bytes.
+	// Addresses is the node's virtual IP status, encoded by package node/failover/vip in at most 255 bytes.
 	Addresses string
 	// HasBGPSession means that the node has a session with a router, so that it attracts clients whenever it is ready.
 	HasBGPSession bool

@@ -11,12 +11,12 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/apiport"
-	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover/bgp"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/privsep"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 // CheckOptions controls what Check prints besides warnings and errors.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/internal/readiness"
-	"github.com/weir-lb/weir/node/internal/steering"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/steering"
 )
 
 // setNodeDrain starts or stops directing clients to other nodes, for example before a reboot. The setting is not

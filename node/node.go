@@ -14,18 +14,18 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/apiport"
-	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/failover/bgp"
+	"github.com/weir-lb/weir/node/failover/steering"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/feature/rollout"
-	"github.com/weir-lb/weir/node/internal/steering"
 	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/statesync"
 	"github.com/weir-lb/weir/node/upgrade"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 // Node is one weir instance. Run must be called only once.

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/bgp"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/bgp"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // routeConvergenceDelay is how long a graceful shutdown keeps the ports open after it has withdrawn its routes.

@@ -1,10 +1,10 @@
 package node
 
 import (
-	"github.com/weir-lb/weir/internal/netif"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/internal/steering"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/steering"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // newSteering returns the feature that keeps connections alive while an address moves.

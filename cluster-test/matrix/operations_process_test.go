@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/node/feature/handover"
+	"github.com/weir-lb/weir/node/failover/handover"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 

@@ -37,9 +37,9 @@ func hostExceptions() hostExceptionTable {
 	)
 	return hostExceptionTable{
 		usesNetwork: {
-			"lb/quicserver":    upgrade,
-			"node/privsep":     privsep,
-			"node/vip/ping.go": kernel,
+			"lb/quicserver":             upgrade,
+			"node/privsep":              privsep,
+			"node/failover/vip/ping.go": kernel,
 		},
 		runsProgram: {
 			"discovery/kube/plugin.go": "a kubeconfig's credential plugin needs the user's terminal",
@@ -68,7 +68,7 @@ func hostExceptions() hostExceptionTable {
 			"node/upgrade":                      upgrade,
 			"node/validate.go":                  kernel,
 			"node/viewergroup.go":               socketFile,
-			"node/vip/hookprogram.go":           otherFiles,
+			"node/failover/vip/hookprogram.go":  otherFiles,
 		},
 		omitsHost: {
 			"consensus/lastgood.go":        command,

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 const printARPSysctls = "cd /proc/sys/net/ipv4/conf/eth0 && echo $(cat arp_ignore arp_announce)"

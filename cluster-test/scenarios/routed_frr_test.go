@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/failover"
 )
 
 // frrScript runs FRR with all its files in temporary file systems.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/node/feature/handover"
+	"github.com/weir-lb/weir/node/failover/handover"
 )
 
 // sharedSite is three nodes and a backend in one subnet, with a router between them and the clients. The nodes have strict reverse path

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/failover"
 )
 
 // vipSessions is a set of clients of a virtual IP and the backend behind it.

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/monitor"
 )
 

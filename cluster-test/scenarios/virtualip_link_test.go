@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/failover"
 )
 
 // TestVirtualIPOnSecondInterface checks the failover from a holder whose link to the clients loses what it sends, although it has a

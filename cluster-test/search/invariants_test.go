@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/rolls"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
-	"github.com/weir-lb/weir/node/feature/portcheck"
+	"github.com/weir-lb/weir/node/failover/portcheck"
 )
 
 const portCheckExtraServer = "server { listen 8080; return 200; }"

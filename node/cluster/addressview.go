@@ -1,6 +1,6 @@
 package cluster
 
-import "github.com/weir-lb/weir/node/vip"
+import "github.com/weir-lb/weir/node/failover/vip"
 
 // AddressView returns the nodes as the assignment of addresses sees them, sorted by ID. This node must have a cluster block.
 func (c *Cluster) AddressView() (self vip.Node, others []vip.Node, hasMajority bool) {

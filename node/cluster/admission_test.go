@@ -18,8 +18,8 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/testing/simhost"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/transport"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 type idleObserver struct{}

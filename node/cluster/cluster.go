@@ -26,10 +26,10 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
-	"github.com/weir-lb/weir/node/internal/readiness"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/transport"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 // Cluster owns a node's Raft instance, its gossip instance, and the node-to-node transport (package transport) that both

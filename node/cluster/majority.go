@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // voterList is the set of Raft voters as of a position in the log.

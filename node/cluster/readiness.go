@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/internal/readiness"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // This file reports the cluster's facts to package readiness, and publishes its decision in gossip.

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // prepareVIPs creates the agent that holds the virtual IPs assigned to this node. It returns the addresses that this

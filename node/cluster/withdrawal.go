@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/internal/readiness"
+	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
 // Withdrawal is the form in which an upgrade passes on a readiness.History, as JSON.

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/internal/readiness"
+	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/transport"
 )
 

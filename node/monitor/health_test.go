@@ -11,8 +11,8 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/certs"
-	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
 )

@@ -3,8 +3,8 @@ package monitor
 import (
 	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/certs"
-	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 )

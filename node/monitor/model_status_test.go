@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/failover"
 )
 
 func TestClusterSummary(t *testing.T) {

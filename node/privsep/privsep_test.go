@@ -20,8 +20,8 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 // testPrivsep runs the privileged side in the test process and records its warnings.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/node/bgp"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/bgp"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // For the addresses that the network routes to a node, the privileged process renews them on the loopback interface, and opens the

@@ -12,9 +12,9 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/netif"
-	"github.com/weir-lb/weir/node/internal/steerer"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/steerer"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // The privileged process runs a steerer.Steerer for the serving process, on a connection of its own. Each request is a line of JSON. The

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/failover/netif"
 )
 
 func TestSteeringIsLimitedToConfiguredPorts(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/internal/readiness"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 // The privileged process configures virtual IPs in the kernel for the serving process. These requests use their own

@@ -5,8 +5,8 @@ import (
 	"net"
 	"testing"
 
-	"github.com/weir-lb/weir/node/internal/readiness"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 func TestHoldSendsLoss(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/internal/reach"
+	"github.com/weir-lb/weir/node/failover/reach"
 )
 
 // recordKindConfigHash is the gossip record, with key 0, in which each node publishes the hash of its configuration.

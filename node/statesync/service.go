@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/internal/reach"
-	"github.com/weir-lb/weir/node/internal/readiness"
+	"github.com/weir-lb/weir/node/failover/reach"
+	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
 const (

@@ -37,8 +37,8 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/internal/reach"
-	"github.com/weir-lb/weir/node/internal/readiness"
+	"github.com/weir-lb/weir/node/failover/reach"
+	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 	"github.com/weir-lb/weir/node/transport"
 )

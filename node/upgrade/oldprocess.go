@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/bgp"
+	"github.com/weir-lb/weir/node/failover/bgp"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/replica"
 )

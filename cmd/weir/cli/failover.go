@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/weir-lb/weir/node/feature/handover"
+	"github.com/weir-lb/weir/node/failover/handover"
 )
 
 // showFailover implements `weir cluster failover`.

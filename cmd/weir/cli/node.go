@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
-	"github.com/weir-lb/weir/node/feature/handover"
+	"github.com/weir-lb/weir/node/failover/handover"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/certs"
-	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/rolls"
 	"github.com/weir-lb/weir/node/feature/servers"

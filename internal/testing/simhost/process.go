@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/failover/netif"
 )
 
 // errKilled is the error of all calls of a killed process.

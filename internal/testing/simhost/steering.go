@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/internal/netif"
 	"github.com/weir-lb/weir/internal/testing/simlan"
+	"github.com/weir-lb/weir/node/failover/netif"
 )
 
 // isOnLAN reports whether the packets of from for an address depend on ARP and on the machines' plans, as those for a virtual IP do.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/failover/netif"
 )
 
 // inboxLen is how many unread messages a socket holds.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/failover/netif"
 )
 
 const planLease = 5 * time.Second

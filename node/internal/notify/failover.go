@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 const (

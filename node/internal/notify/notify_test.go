@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/vip"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // sender observes and delivers like a channel, on a clock of its own.

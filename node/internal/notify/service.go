@@ -27,8 +27,8 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/monitor"
-	"github.com/weir-lb/weir/node/vip"
 )
 
 const (

@@ -1,0 +1,165 @@
+package handover
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover/reach"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
+)
+
+// rpcOffer takes an offerRequest and returns an offer.
+const rpcOffer = "handover"
+
+// standBackInterval is how often a node that stands back probes again. It is shorter than the effect of cluster.Cluster.StandBack.
+const standBackInterval = 20 * time.Second
+
+// offerRequest selects the optional parts of an offer.
+type offerRequest struct {
+	ListsUses bool        `json:"lists_uses,omitempty"`
+	Check     []reach.Use `json:"check,omitempty"`    // the upstreams to probe
+	IsDrain   bool        `json:"is_drain,omitempty"` // traffic follows, so the results of earlier probes do not count
+	// StandBack lists upstreams that the node has failed to reach. It leaves the addresses of the caller to others for that reason.
+	StandBack []reach.Use `json:"stand_back,omitempty"`
+}
+
+// offer describes the traffic that a node has or can take.
+type offer struct {
+	Asking    bool         `json:"asking"` // it is about to drain
+	Ready     bool         `json:"ready"`
+	Announces bool         `json:"announces"` // by BGP
+	Claims    []byte       `json:"claims"`    // see vip.EncodeClaims
+	Details   offerDetails `json:"details"`
+}
+
+// offerDetails explains an offer, and answers its request.
+type offerDetails struct {
+	NotReadyReason string          `json:"not_ready_reason,omitempty"`
+	Flapping       bool            `json:"flapping,omitempty"`
+	ReturnsAt      time.Time       `json:"returns_at,omitzero"`
+	HasMajority    bool            `json:"has_majority"`
+	HasBGP         bool            `json:"has_bgp,omitempty"`
+	VirtualIPs     []ipDetails     `json:"virtual_ips,omitempty"`
+	Uses           []reach.Use     `json:"uses,omitempty"`
+	Findings       []reach.Finding `json:"findings,omitempty"`
+	// FailingCheck is a local check that fails, with the cause. IsOutranked means that the node is about to give up its traffic.
+	FailingCheck string `json:"failing_check,omitempty"`
+	IsOutranked  bool   `json:"outranked,omitempty"`
+}
+
+// ipDetails describes a virtual IP in a node's configuration.
+type ipDetails struct {
+	Addr          netip.Addr `json:"address"`
+	Cloud         bool       `json:"cloud,omitempty"`
+	HasHook       bool       `json:"has_hook,omitempty"`
+	HasGateway    bool       `json:"has_gateway,omitempty"`
+	Problem       string     `json:"problem,omitempty"`
+	HookProblem   string     `json:"hook_problem,omitempty"`
+	AcquireReason string     `json:"acquire_reason,omitempty"`
+	HoldsSince    time.Time  `json:"holds_since,omitzero"`
+}
+
+// virtualIP returns the details of an address, if the node has a directive for it. d may be nil.
+func (d *offerDetails) virtualIP(addr netip.Addr) (ipDetails, bool) {
+	if d == nil {
+		return ipDetails{}, false
+	}
+	i := slices.IndexFunc(d.VirtualIPs, func(ip ipDetails) bool { return ip.Addr == addr })
+	if i < 0 {
+		return ipDetails{}, false
+	}
+	return d.VirtualIPs[i], true
+}
+
+func (svc *Service) handleOffer(ctx context.Context, body string) (any, error) {
+	var request offerRequest
+	if err := json.Unmarshal([]byte(cmp.Or(body, "null")), &request); err != nil {
+		return nil, err
+	}
+	if len(request.StandBack) > 0 {
+		svc.standBack(cluster.CallerID(ctx), request.StandBack)
+	}
+	return svc.ownOffer(ctx, request), nil
+}
+
+func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
+	var o offer
+	details := &o.Details
+	if request.ListsUses {
+		details.Uses = svc.syncer.Reach().InUse()
+	}
+	if request.IsDrain {
+		svc.syncer.Reach().ForgetChecks()
+	}
+	if len(request.Check) > 0 {
+		details.Findings = svc.syncer.Reach().Check(ctx, request.Check)
+	}
+	// Asking is read before the decision, because a node stops asking after it has begun to drain.
+	o.Asking = svc.isAsking.Load()
+	decision := svc.cluster.Readiness().Decision()
+	self, _, hasMajority := svc.cluster.AddressView()
+	routing := svc.failover.BGP()
+	o.Ready = decision.IsReady() && self.Ready
+	o.Announces = o.Ready && routing.Announces()
+	o.Claims = []byte(vip.EncodeClaims(self.Claims))
+	details.NotReadyReason = cmp.Or(decision.Reason, self.NotReadyReason)
+	details.Flapping = decision.State == readiness.Flapping
+	details.ReturnsAt = decision.ReturnsAt
+	details.FailingCheck = svc.cluster.Readiness().Facts().LocalCheck.Failure
+	details.IsOutranked = !svc.cluster.Readiness().History().OutrankedSince.IsZero()
+	details.HasMajority = hasMajority
+	details.HasBGP = routing != nil
+	for i, status := range svc.cluster.VIPStatus() {
+		conf := &svc.cluster.Config().Addresses[i]
+		details.VirtualIPs = append(details.VirtualIPs, ipDetails{
+			Addr:          conf.Addr(),
+			Cloud:         conf.Cloud,
+			HasHook:       status.HasHook,
+			HasGateway:    status.HasGateway,
+			Problem:       status.Problem,
+			HookProblem:   status.HookProblem,
+			AcquireReason: status.AcquireReason,
+			HoldsSince:    status.HoldsSince,
+		})
+	}
+	return o
+}
+
+// standBack makes this node the last choice for virtual IPs, until it reaches the upstreams or the draining node is ready again.
+// Otherwise the addresses would move here after the drain, to even out their spread.
+func (svc *Service) standBack(drainingID string, missed []reach.Use) {
+	svc.cluster.StandBack()
+	request := &standBackRequest{drainingID: drainingID, missed: missed}
+	svc.standsBack.Store(request)
+	svc.env.Log.Logf(errorlog.Warn, 0, "cluster: this node has not reached upstream %s; it leaves the virtual IPs of a draining node to others",
+		missed[0].Upstream)
+	ctx := svc.cluster.Context()
+	svc.cluster.Go("stand back", func() {
+		for tick.Sleep(ctx, standBackInterval) && svc.standsBack.Load() == request && svc.stillApplies(ctx, request) {
+			svc.cluster.StandBack()
+		}
+	})
+}
+
+type standBackRequest struct {
+	drainingID string
+	missed     []reach.Use
+}
+
+// stillApplies reports whether the reason for r persists. It drops the upstreams that have become reachable, so none is probed again.
+func (svc *Service) stillApplies(ctx context.Context, r *standBackRequest) bool {
+	if m, _ := svc.cluster.Member(r.drainingID); m.Alive && m.Ready {
+		return false
+	}
+	findings := svc.syncer.Reach().Check(ctx, r.missed)
+	r.missed = usesOf(r.missed, findings)
+	return len(r.missed) > 0
+}

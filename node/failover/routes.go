@@ -1,0 +1,43 @@
+package failover
+
+import (
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover/bgp"
+)
+
+// BGPSessionsEndpoint lists the BGP sessions of all nodes.
+var BGPSessionsEndpoint = admin.Endpoint[admin.None, BGPSessionList]{
+	Method:  "GET",
+	Path:    "/bgp/sessions",
+	Role:    admin.RoleViewer,
+	Right:   admin.RightRead,
+	Summary: "List the BGP sessions of all nodes",
+}
+
+// BGPSessionList lists the BGP sessions of all nodes.
+type BGPSessionList struct {
+	admin.Coverage
+	Sessions []NodeBGPSession `json:"sessions"`
+}
+
+// NodeBGPSession is a BGP session with the name of its node.
+type NodeBGPSession struct {
+	Node string `json:"node"`
+	bgp.SessionStatus
+}
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{BGPSessionsEndpoint.Handle(svc.handleBGPSessions)}
+}
+
+func (svc *Service) handleBGPSessions(r *admin.Request, _ admin.None) (BGPSessionList, error) {
+	byNode, coverage := svc.bgpQuery.All(r.Context(), svc.env.ServingNodes(), admin.None{})
+	list := BGPSessionList{Coverage: coverage, Sessions: []NodeBGPSession{}}
+	for i, sessions := range byNode {
+		for _, s := range sessions {
+			list.Sessions = append(list.Sessions, NodeBGPSession{Node: coverage.Nodes[i], SessionStatus: s})
+		}
+	}
+	return list, nil
+}

@@ -1,0 +1,180 @@
+package steering
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
+)
+
+const (
+	movedIP     = "10.0.0.200"
+	successorIP = "10.0.0.2"
+)
+
+// moveSite is the surroundings of a holder: its kernel, its balancer and its successor.
+type moveSite struct {
+	netif.Steerer
+	balancerAPI
+
+	successorDelay time.Duration // until the successor has its plan and responds
+	probeDuration  time.Duration // as on a busy holder
+	isPathBroken   bool
+
+	began    time.Time
+	owner    *readiness.Owner
+	hasPlan  atomic.Bool // of the successor
+	probedAt time.Time   // when the last probe that returns was sent
+}
+
+func (m *moveSite) AddressView() (vip.Node, []vip.Node, bool) {
+	return vip.Node{ID: "holder"}, nil, true
+}
+func (m *moveSite) Readiness() *readiness.Owner { return m.owner }
+
+func (m *moveSite) Members() []gossip.Member {
+	var member gossip.Member
+	member.ID = "successor"
+	member.Name = "successor"
+	member.Alive = true
+	return []gossip.Member{member}
+}
+
+func (m *moveSite) Call(ctx context.Context, _, _ string, _ []byte) ([]byte, error) {
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(m.successorDelay - time.Since(m.began)):
+	}
+	m.hasPlan.Store(true)
+	return json.Marshal(nodeOffers{Offers: []offer{{Addr: netip.MustParseAddr(movedIP), NodeAddr: netip.MustParseAddr(successorIP)}}})
+}
+
+func (m *moveSite) Clients() iter.Seq[lb.Client]                          { return slices.Values([]lb.Client{}) }
+func (m *moveSite) CloseClients(func(lb.Client) bool)                     {}
+func (m *moveSite) EachListenerOf(netip.Addr, func(*os.File) error) error { return nil }
+func (m *moveSite) Listeners() []listen.AddressSpec                       { return nil }
+func (m *moveSite) UDPSessions() []lb.Client                              { return nil }
+
+func (m *moveSite) Apply(netif.SteeringPlan) error { return nil }
+func (m *moveSite) Remove(netip.Addr) error        { return nil }
+
+func (m *moveSite) FindObstacles(map[netip.Addr][]uint16) (map[netip.Addr]string, error) {
+	return nil, nil
+}
+
+func (m *moveSite) Link(netip.Addr) (netif.SteeringLink, error) {
+	return netif.SteeringLink{Addr: netip.MustParseAddr("10.0.0.1"), Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}, nil
+}
+
+// Probe returns the answer to the previous probe, because a real network needs time.
+func (m *moveSite) Probe(netip.Addr) (answered []netip.Addr, err error) {
+	time.Sleep(m.probeDuration)
+	if !m.isPathBroken && time.Since(m.probedAt) < netif.ProbeMemory {
+		answered = append(answered, netip.MustParseAddr(successorIP))
+	}
+	if m.hasPlan.Load() {
+		m.probedAt = time.Now()
+	}
+	return answered, nil
+}
+
+type kernelWithoutRoutes struct{ netif.Kernel }
+
+func (kernelWithoutRoutes) DefaultRoute(netip.Addr) ([]netif.NextHop, error) { return nil, nil }
+
+// newService returns a Service that has not begun.
+func (m *moveSite) newService() *Service {
+	m.began = time.Now()
+	m.owner = readiness.NewOwner(func() {}, func(string, string, ...any) {})
+	s := &Service{
+		opts:      Options{OpenSteerer: func() (netif.Steerer, error) { return m, nil }},
+		env:       &admin.Env{},
+		cluster:   m,
+		balancer:  m,
+		kernel:    kernelWithoutRoutes{},
+		addresses: []*address{{addr: netip.MustParseAddr(movedIP)}},
+		peers:     map[string]*peer{},
+	}
+	s.held.Store(&heldAddrs{})
+	s.config.Store(&config.Config{})
+	return s
+}
+
+// startHolder returns a Service that holds the address.
+func (m *moveSite) startHolder(ctx context.Context) *Service {
+	s := m.newService()
+	s.SetHeld([]netip.Addr{s.addresses[0].addr})
+	s.begin(ctx)
+	s.update()
+	return s
+}
+
+func TestMoveWaitsForBusyNodes(t *testing.T) {
+	t.Parallel()
+	cases := map[string]*struct {
+		site        moveSite
+		cancelAfter time.Duration
+		reason      string // empty if the connections are kept
+		within      time.Duration
+	}{
+		"idle nodes":     {within: 50 * time.Millisecond},
+		"busy successor": {site: moveSite{successorDelay: 2500 * time.Millisecond}, within: 2600 * time.Millisecond},
+		"busy holder":    {site: moveSite{probeDuration: 480 * time.Millisecond}, within: 2 * time.Second},
+		"broken path":    {site: moveSite{isPathBroken: true}, reason: "a test packet", within: 300 * time.Millisecond},
+		"frozen successor": {
+			site:   moveSite{successorDelay: time.Hour},
+			reason: "node successor has not responded within 4s",
+			within: 4100 * time.Millisecond,
+		},
+		"another failure": {
+			site:        moveSite{successorDelay: time.Hour},
+			cancelAfter: time.Second,
+			reason:      "node successor has not responded within 1s",
+			within:      1100 * time.Millisecond,
+		},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s := c.site.startHolder(t.Context())
+				defer s.calls.Wait()
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				if c.cancelAfter > 0 {
+					time.AfterFunc(c.cancelAfter, cancel)
+				}
+				a := s.addresses[0]
+				kept := s.Keep(ctx, map[netip.Addr]string{a.addr: "successor"})
+				if took := time.Since(c.site.began); took > c.within {
+					t.Errorf("the preparation took %v, want at most %v", took, c.within)
+				}
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				if isKept := len(kept) == 1; isKept != (c.reason == "") || !strings.Contains(a.closeReason, c.reason) {
+					t.Errorf("kept %v with the reason %q, want the reason %q", kept, a.closeReason, c.reason)
+				}
+				if len(kept) == 1 && !a.kept.isYoung() {
+					t.Error("the node would not wait for clients that arrive during the release")
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,261 @@
+package steering
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/vip"
+)
+
+// A node looks at its connections at an interval, so that a request pays nothing. It sends the changes to the nodes that would get the
+// address after its crash. A message without changes shows that the node still has the connections.
+
+const (
+	publishInterval = 500 * time.Millisecond
+	// minListedAge and publishInterval add up to less than a second.
+	minListedAge = 400 * time.Millisecond
+	// maxListedConnections applies to each address of a node, and maxChangesPerInterval to all that it sends to one node.
+	maxListedConnections  = 100_000
+	maxChangesPerInterval = 4096
+
+	numRecipients = 2
+	// recipientRetryInterval is the pause after a second failure in a row.
+	recipientRetryInterval = 5 * time.Second
+	// oldProcessScanInterval is the time between two looks at the connections of old processes.
+	oldProcessScanInterval = 2 * time.Second
+)
+
+// listPublisher sends the connections of one address.
+type listPublisher struct {
+	addr        netip.Addr
+	connections map[flowKey]listedConnection
+	round       uint32
+	recipients  [numRecipients]recipient
+
+	ofOldProcesses map[flowKey]bool // nil until they have been read
+	scannedAt      time.Time
+}
+
+type listedConnection struct {
+	seenInRound uint32
+	isSent      [numRecipients]bool
+}
+
+// recipient is a node that has a copy of the list.
+type recipient struct {
+	id       string
+	sequence uint64 // of the last message; 0 if the next one replaces the copy
+	length   int    // of the copy
+	result   chan error
+	failures int
+	failedAt time.Time
+}
+
+func (s *Service) publishConnections(ctx context.Context) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	publishers := map[netip.Addr]*listPublisher{}
+	for tick.Sleep(ctx, publishInterval) {
+		// A node that has lost an address stops without a last message, because its clients may not have learned of that.
+		served := s.snapshot.Load().served
+		maps.DeleteFunc(publishers, func(addr netip.Addr, _ *listPublisher) bool { return served[addr] == nil })
+		if len(served) == 0 {
+			continue
+		}
+		for addr := range served {
+			if publishers[addr] == nil {
+				publishers[addr] = &listPublisher{addr: addr, connections: map[flowKey]listedConnection{}}
+			}
+			publishers[addr].round++
+		}
+		s.listConnections(publishers)
+		budgets := map[string]int{}
+		for addr, p := range publishers {
+			if len(p.connections) == 0 {
+				continue
+			}
+			p.setRecipients(s.recipientsOf(addr, served[addr]))
+			for i := range p.recipients {
+				if message := p.nextMessage(i, budgets); message != nil {
+					s.sendList(ctx, &calls, &p.recipients[i], message)
+				}
+			}
+			p.dropEnded()
+		}
+	}
+}
+
+func (s *Service) listConnections(publishers map[netip.Addr]*listPublisher) {
+	acceptedBefore := time.Now().Add(-minListedAge)
+	for c := range s.balancer.Clients() {
+		if c.IsUDP || c.Start.After(acceptedBefore) {
+			continue
+		}
+		flow := netif.Flow{Client: c.Remote, Port: c.Local.Port()}
+		if p := publishers[c.Local.Addr()]; p != nil && flow.IsValidFor(p.addr) {
+			p.see(keyOf(flow))
+		}
+	}
+	hasOldProcesses := s.opts.HasOldProcesses()
+	for _, p := range publishers {
+		if !hasOldProcesses {
+			p.ofOldProcesses = nil
+			continue
+		}
+		if time.Since(p.scannedAt) >= oldProcessScanInterval {
+			s.scanOldProcesses(p)
+		}
+		for key := range p.ofOldProcesses {
+			p.see(key)
+		}
+	}
+}
+
+// scanOldProcesses finds the connections that the kernel has had since the first scan. Old processes accept no more.
+func (s *Service) scanOldProcesses(p *listPublisher) {
+	var flows []netif.Flow
+	ports := portsOf(p.addr, s.balancer.Listeners()).TCP
+	s.locked(func() {
+		if s.ctx != nil && s.openSteerer() == nil {
+			flows, _ = s.steerer.Connections(p.addr, ports, false) // without sock_diag, their clients are not prompted
+		}
+	})
+	remaining := map[flowKey]bool{}
+	for _, f := range flows {
+		if key := keyOf(f); f.IsValidFor(p.addr) && (p.ofOldProcesses == nil || p.ofOldProcesses[key]) {
+			remaining[key] = true
+		}
+	}
+	p.ofOldProcesses = remaining
+	p.scannedAt = time.Now()
+}
+
+func (p *listPublisher) see(key flowKey) {
+	c, isListed := p.connections[key]
+	if isListed || len(p.connections) < maxListedConnections {
+		c.seenInRound = p.round
+		p.connections[key] = c
+	}
+}
+
+// recipientsOf returns the nodes that get the packets of an address if this one crashes, and then the first of them too.
+func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []string) {
+	if served.isRouted {
+		return served.servers[:min(len(served.servers), numRecipients)]
+	}
+	_, others, _ := s.cluster.AddressView()
+	for range numRecipients {
+		next := vip.AssignVIPs(others)[addr]
+		if next == "" {
+			break
+		}
+		ids = append(ids, next)
+		others = slices.DeleteFunc(others, func(n vip.Node) bool { return n.ID == next })
+	}
+	return ids
+}
+
+// setRecipients replaces the recipients that are not in ids. Their copies expire.
+func (p *listPublisher) setRecipients(ids []string) {
+	added := slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		return slices.ContainsFunc(p.recipients[:], func(r recipient) bool { return r.id == id })
+	})
+	for i, r := range p.recipients {
+		if slices.Contains(ids, r.id) || (r.id == "" && len(added) == 0) {
+			continue
+		}
+		p.recipients[i] = recipient{}
+		p.forgetCopy(i)
+		if len(added) > 0 {
+			p.recipients[i].id = added[0]
+			added = added[1:]
+		}
+	}
+}
+
+func (p *listPublisher) forgetCopy(i int) {
+	p.recipients[i].sequence = 0
+	p.recipients[i].length = 0
+	for key, c := range p.connections {
+		if c.isSent[i] {
+			c.isSent[i] = false
+			p.connections[key] = c
+		}
+	}
+}
+
+// isReady reports whether recipient i may get a message. After a failure, the state of its copy is unknown.
+func (p *listPublisher) isReady(i int) bool {
+	r := &p.recipients[i]
+	select {
+	case err := <-r.result:
+		r.result = nil
+		if err == nil {
+			r.failures = 0
+			break
+		}
+		r.failures++
+		r.failedAt = time.Now()
+		p.forgetCopy(i)
+	default:
+	}
+	return r.id != "" && r.result == nil && (r.failures < 2 || time.Since(r.failedAt) >= recipientRetryInterval)
+}
+
+// nextMessage returns the changes for recipient i, or nil. budgets has the number of changes that each node has got in this round.
+func (p *listPublisher) nextMessage(i int, budgets map[string]int) *listMessage {
+	if !p.isReady(i) {
+		return nil
+	}
+	r := &p.recipients[i]
+	m := &listMessage{addr: p.addr}
+	for key, c := range p.connections {
+		isOpen := c.seenInRound == p.round
+		if isOpen == c.isSent[i] {
+			continue
+		}
+		if budgets[r.id] == maxChangesPerInterval {
+			break
+		}
+		budgets[r.id]++
+		c.isSent[i] = isOpen
+		p.connections[key] = c
+		m.changes = append(m.changes, listChange{key: key, isOpen: isOpen})
+		r.length += map[bool]int{true: 1, false: -1}[isOpen]
+	}
+	if r.length == 0 && len(m.changes) == 0 {
+		return nil
+	}
+	r.sequence++
+	m.sequence = r.sequence
+	if r.length == 0 { // the recipient deletes the copy
+		r.sequence = 0
+	}
+	return m
+}
+
+func (p *listPublisher) dropEnded() {
+	maps.DeleteFunc(p.connections, func(_ flowKey, c listedConnection) bool {
+		return c.seenInRound != p.round && c.isSent == [numRecipients]bool{}
+	})
+}
+
+func (s *Service) sendList(ctx context.Context, calls *sync.WaitGroup, r *recipient, m *listMessage) {
+	id := r.id
+	result := make(chan error, 1)
+	r.result = result
+	calls.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
+		defer cancel()
+		result <- s.env.Tasks.Run("connection lists", func() error {
+			_, err := s.cluster.Call(ctx, id, rpcConnections, m.encode())
+			return err
+		})
+	})
+}

@@ -1,0 +1,322 @@
+package steering
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/configblocks"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
+)
+
+// updateInterval is the time between two probes of a path, and the longest that a change of the cluster goes unnoticed.
+const updateInterval = 200 * time.Millisecond
+
+// clusterAPI is the part of cluster.Cluster that the feature uses.
+type clusterAPI interface {
+	AddressView() (self vip.Node, others []vip.Node, hasMajority bool)
+	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
+	Members() []gossip.Member
+	Readiness() *readiness.Owner
+}
+
+// balancerAPI is the part of lb.Balancer that the feature uses.
+type balancerAPI interface {
+	Clients() iter.Seq[lb.Client]
+	CloseClients(matches func(lb.Client) bool)
+	CloseWebSockets(ctx context.Context, addrs []netip.Addr, period time.Duration)
+	DrainIPs(addrs []netip.Addr, lost bool) (removed func())
+	EachListenerOf(addr netip.Addr, do func(*os.File) error) error
+	Listeners() []listen.AddressSpec
+	QUICIDs() []uint32
+	UDPSessions() []lb.Client
+}
+
+// Options configures a Service.
+type Options struct {
+	Config *config.Config // that the node has started with
+	// OpenSteerer is called when the first address needs it, and again after the rollback of an upgrade.
+	OpenSteerer     func() (netif.Steerer, error)
+	MarkListener    func(*os.File) error // see steerer.MarkListener
+	HasOldProcesses func() bool          // reports whether processes of earlier upgrades still have clients
+	IsUpgrade       bool
+}
+
+// Service implements the feature. It is safe for concurrent use.
+type Service struct {
+	opts     Options
+	env      *admin.Env
+	cluster  clusterAPI
+	balancer balancerAPI
+	kernel   netif.Kernel
+	selfID   string
+
+	wake       chan struct{}
+	held       atomic.Pointer[heldAddrs]
+	config     atomic.Pointer[config.Config]
+	snapshot   atomic.Pointer[snapshot]
+	isPrepared atomic.Bool // see IsPrepared
+	calls      sync.WaitGroup
+
+	mu          task.SlowMutex  // held during calls of the Steerer
+	ctx         context.Context // nil unless the loop is running
+	beganAt     time.Time       // of the loop
+	steerer     netif.Steerer   // nil until it is needed
+	addresses   []*address      // the list does not change
+	peers       map[string]*peer
+	own         nodeOffers
+	limit       keepLimit
+	census      census
+	isStopping  bool
+	sourceAddrs sourceAddrs
+	promptedAt  time.Time // when the present promptInterval began
+	promptsLeft int
+}
+
+// heldAddrs is what the agent of the virtual IPs has reported last.
+type heldAddrs struct {
+	addrs  []netip.Addr
+	number uint64 // of the report
+}
+
+// New returns the Service of a node whose cluster is not open yet.
+func New(env *admin.Env, o Options) *Service {
+	s := &Service{
+		opts:      o,
+		env:       env,
+		cluster:   env.Cluster,
+		balancer:  env.Balancer,
+		kernel:    vip.KernelOf(env.Host),
+		wake:      make(chan struct{}, 1),
+		addresses: addressesOf(o.Config),
+		peers:     map[string]*peer{},
+		own:       nodeOffers{Process: rand.Uint64()},
+	}
+	s.held.Store(&heldAddrs{})
+	s.config.Store(o.Config)
+	s.snapshot.Store(&snapshot{})
+	s.isPrepared.Store(o.IsUpgrade || !slices.ContainsFunc(s.addresses, func(a *address) bool { return a.isRouted }))
+	env.Cluster.HandleMembersOnly(rpcOffers, s.handleOffers)
+	env.Cluster.HandleMembersOnly(rpcConnections, s.handleConnections)
+	return s
+}
+
+// Controllers implements admin.Feature.
+func (s *Service) Controllers() []admin.Controller {
+	if len(s.addresses) == 0 {
+		return nil
+	}
+	return []admin.Controller{
+		{Name: "packet steering", Run: s.run, PrimaryOnly: true},
+		{Name: "connection lists", Run: s.publishConnections, PrimaryOnly: true},
+	}
+}
+
+// ConfigChanged implements admin.ConfigListener.
+func (s *Service) ConfigChanged(cfg *config.Config) { s.config.Store(cfg) }
+
+// SetHeld implements vip.ConnectionKeeper.
+func (s *Service) SetHeld(addrs []netip.Addr) {
+	before := s.held.Load()
+	s.held.Store(&heldAddrs{addrs: addrs, number: before.number + 1})
+	if !slices.Equal(addrs, before.addrs) {
+		s.wakeLoop()
+	}
+}
+
+// IsPrepared reports whether the node knows where the connections of its BGP addresses are. Until then, a route would cause resets.
+// s may be nil.
+func (s *Service) IsPrepared() bool { return s == nil || s.isPrepared.Load() }
+
+func (s *Service) wakeLoop() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (s *Service) run(ctx context.Context) {
+	defer s.calls.Wait()
+	defer s.locked(func() { s.ctx = nil })
+	s.locked(func() { s.begin(ctx) })
+	for {
+		var due <-chan time.Time
+		s.locked(func() {
+			s.update()
+			if pause := s.pause(); pause > 0 {
+				due = time.After(pause)
+			}
+		})
+		select {
+		case <-due:
+		case <-s.wake:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Service) locked(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+// begin takes over from an earlier process, and removes what that has left for addresses that need no plan.
+func (s *Service) begin(ctx context.Context) {
+	s.ctx = ctx
+	s.beganAt = time.Now()
+	self, _, _ := s.cluster.AddressView()
+	s.selfID = self.ID
+	for _, a := range s.addresses {
+		a.isInKernel = true
+		a.linkAt = time.Time{}
+		a.appliedAt = time.Time{}
+		a.sessionsSetAt = time.Time{}
+	}
+}
+
+// pause returns the time until the next update, or 0 if only an event can make one necessary.
+func (s *Service) pause() (pause time.Duration) {
+	for _, a := range s.addresses {
+		switch {
+		case len(a.prompts) > 0 || a.kept.isYoung():
+			return promptInterval
+		case a.distributes || a.isInKernel || a.isActive() || len(a.paths) > 0 || len(a.lists) > 0:
+			pause = updateInterval
+		}
+	}
+	return pause
+}
+
+// update brings the kernel and the other nodes up to date. s.mu must be held.
+func (s *Service) update() {
+	if s.ctx == nil {
+		return
+	}
+	members := s.cluster.Members()
+	s.followMembers(members)
+	facts := s.observe()
+	for _, a := range s.addresses {
+		s.updateRole(a, &facts)
+		s.updateKept(a, &facts)
+		s.findLostConnections(a)
+		s.updateKernel(a, &facts)
+		s.sendPrompts(a)
+	}
+	s.updateOffers()
+	s.callPeers(members)
+	s.takeSnapshot()
+}
+
+// facts is what an update needs to know about this node.
+type facts struct {
+	held      *heldAddrs
+	decision  readiness.Decision
+	self      func() vip.Node
+	listeners func() []listen.AddressSpec
+}
+
+// isImpaired reports whether the node leaves its clients to better ones, which must include the present clients.
+func (f *facts) isImpaired() bool {
+	return f.decision.Withdrawn || f.decision.State == readiness.Rejected
+}
+
+func (s *Service) observe() facts {
+	return facts{
+		held:     s.held.Load(),
+		decision: s.cluster.Readiness().Decision(),
+		self: sync.OnceValue(func() vip.Node {
+			self, _, _ := s.cluster.AddressView()
+			return self
+		}),
+		listeners: sync.OnceValue(s.balancer.Listeners),
+	}
+}
+
+// sourceAddrs caches the addresses from which a configuration connects to upstream servers.
+type sourceAddrs struct {
+	config *config.Config
+	addrs  map[netip.Addr]bool
+}
+
+// obstacle returns why this node cannot serve an address that another node holds, or "".
+func (s *Service) obstacle(a *address) string {
+	if cfg := s.config.Load(); cfg != s.sourceAddrs.config {
+		s.sourceAddrs = sourceAddrs{config: cfg, addrs: configblocks.SourceAddrs(cfg)}
+	}
+	if s.sourceAddrs.addrs[a.addr] {
+		return `"proxy_bind" uses the address, and the responses of upstream servers would not reach this node`
+	}
+	return ""
+}
+
+func (s *Service) openSteerer() (err error) {
+	if s.steerer != nil {
+		return nil
+	}
+	s.steerer, err = s.opts.OpenSteerer()
+	return err
+}
+
+func (s *Service) logf(level errorlog.Level, a *address, format string, args ...any) {
+	s.env.Log.Logf(level, 0, "%s: "+format, append([]any{a}, args...)...)
+}
+
+// Withdraw stops the feature. It tells the other nodes, and closes the connections that they pass on. The cluster must still be open.
+// s may be nil.
+func (s *Service) Withdraw() {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx == nil {
+		return
+	}
+	s.withdrawOffers()
+	s.ctx = nil
+	for _, a := range s.addresses {
+		if a.plan.OnLoopback {
+			s.closeConnections(a)
+		}
+		if a.isRouted && time.Since(a.servedAt) >= lingerPeriod { // the routers send no more packets
+			s.removePlan(a)
+		}
+	}
+}
+
+// Close removes the plans, after Withdraw and the release of the virtual IPs. s may be nil.
+func (s *Service) Close() error {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ctx = nil
+	steerer := s.steerer
+	s.steerer = nil
+	if steerer == nil {
+		return nil
+	}
+	return steerer.Close()
+}
+
+// ErrUnsupported is the error of Options.OpenSteerer on a machine that has no Steerer.
+var ErrUnsupported = errors.New("the machine cannot pass on packets")

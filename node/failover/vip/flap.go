@@ -1,0 +1,149 @@
+package vip
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/node/failover/readiness"
+)
+
+// The agent reports the failures that it sees to package readiness, which decides when addresses may move back. The node publishes only
+// that it waits, so that all nodes compute the same assignment.
+
+const (
+	// maxUnheldTime is how long a waiting node leaves an address without a holder to the others. They may be unable to acquire it.
+	maxUnheldTime = 2 * time.Second
+	// A crash is reported for crashReportTime if it brings the number of failures to crashLoopFailures.
+	crashLoopFailures = 3
+	crashReportTime   = 30 * time.Second
+	// saveFaultInterval limits the writes of FlapHistory.LastFaultAt during a fault.
+	saveFaultInterval = time.Minute
+)
+
+// FlapHistory is the content of Options.FlapFile.
+type FlapHistory struct {
+	Failures    int       `json:"failures,omitempty"`
+	LastFaultAt time.Time `json:"last_fault_at,omitzero"`
+	Running     bool      `json:"running,omitempty"` // a process that finds this set follows a crash
+	// KnownGateways lists the virtual IPs whose gateway has ever answered, and KnownRoutes those that have had a route; see clientLink.
+	KnownGateways []netip.Addr `json:"known_gateways,omitempty"`
+	KnownRoutes   []netip.Addr `json:"known_routes,omitempty"`
+}
+
+// loadHistory reads Options.FlapFile, and counts a crash of the previous process unless that took part in an upgrade.
+func (a *Agent) loadHistory() {
+	if a.opts.FlapFile == nil {
+		return
+	}
+	saved, _ := a.opts.FlapFile.Load() // without its history, the node only waits less
+	for _, ip := range a.addresses {
+		ip.link.gatewayKnown = ip.link.gatewayKnown || slices.Contains(saved.KnownGateways, ip.Addr())
+		ip.link.routeKnown = slices.Contains(saved.KnownRoutes, ip.Addr())
+	}
+	if saved.Running && a.opts.Inherited == nil {
+		a.crashedAt = time.Now()
+	}
+	a.opts.Readiness.Restore(func(h *readiness.History) {
+		if saved.LastFaultAt.After(h.LastFaultAt) {
+			h.Failures = max(saved.Failures, 0)
+			h.LastFaultAt = earliest(saved.LastFaultAt, time.Now())
+		}
+		if !a.crashedAt.IsZero() {
+			h.CountFailure(a.crashedAt)
+		}
+	})
+}
+
+// saveHistory writes Options.FlapFile in the background, if its content has changed.
+func (a *Agent) saveHistory(isRunning bool) {
+	if a.opts.FlapFile == nil {
+		return
+	}
+	h := a.opts.Readiness.History()
+	saved := FlapHistory{Failures: h.Failures, LastFaultAt: h.LastFaultAt, Running: isRunning}
+	if h.IsFaulty && isRunning {
+		saved.LastFaultAt = h.LastFaultAt.Truncate(saveFaultInterval)
+	}
+	for _, ip := range a.addresses {
+		if ip.link.gatewayKnown {
+			saved.KnownGateways = append(saved.KnownGateways, ip.Addr())
+		}
+		if ip.link.routeKnown {
+			saved.KnownRoutes = append(saved.KnownRoutes, ip.Addr())
+		}
+	}
+	a.opts.FlapFile.Set(saved)
+}
+
+// crashLoopProblem describes a recent crash that has followed other failures, or returns "".
+func (a *Agent) crashLoopProblem() string {
+	if time.Since(a.crashedAt) > crashReportTime {
+		return ""
+	}
+	if failures := a.opts.Readiness.History().Failures; failures >= crashLoopFailures {
+		return fmt.Sprintf("weir has crashed, and the node has failed %d times recently", failures)
+	}
+	return ""
+}
+
+// releaseAfterRepeatedCrash releases the addresses that a crashed process has left on the machine, unless that was the node's first failure.
+// A node that restarts within their leases would otherwise keep them through any number of crashes.
+func (a *Agent) releaseAfterRepeatedCrash() {
+	left := a.selectVIPs(func(ip *address) bool { return ip.state.Left })
+	if left == 0 || a.crashedAt.IsZero() || a.opts.Readiness.History().Failures < 2 {
+		return
+	}
+	a.opts.Log("warn", "this node has crashed after an earlier failure, so it leaves its virtual IPs to the other nodes")
+	a.syncHeldVIPs(left, InMajority) // only an address that is held can be released
+	a.syncHeldVIPs(0, InMajority)
+}
+
+// isCutOff reports whether this node has lost its majority, or has stalled. Every process starts without one.
+func (a *Agent) isCutOff(view *ClusterView) bool {
+	if a.opts.GaveUpTraffic != nil && a.opts.GaveUpTraffic() {
+		return true
+	}
+	return a.majority.wasSettled && (view.Connectivity.maybePartitioned() || a.majority.hasStalled())
+}
+
+// reportFacts passes what the agent has observed to the owner of the node's readiness.
+func (a *Agent) reportFacts(view *ClusterView) {
+	facts := a.reported
+	facts.LinkProblem = a.clientLinkProblem()
+	facts.IsCutOff = a.isCutOff(view)
+	facts.RivalYields = slices.ContainsFunc(a.addresses, func(ip *address) bool { return ip.state.RivalYields })
+	for _, ip := range a.addresses {
+		isUsable := ip.state.Able && !ip.link.isWorse
+		ip.isProven = ip.isProven || isUsable
+		switch {
+		case ip.isProven && !isUsable && !ip.hasFailed:
+			facts.FailedAt = time.Now()
+		case isUsable && ip.hasFailed:
+			facts.RepairedAt = time.Now()
+		}
+		ip.hasFailed = ip.isProven && !isUsable
+	}
+	a.reported = facts
+	a.opts.Readiness.Update(func(f *readiness.Facts) { f.Addresses = facts })
+}
+
+// updateWaits records which addresses must not move to this node yet.
+func (a *Agent) updateWaits(view *ClusterView) {
+	isPartitioned := view.Connectivity.maybePartitioned()
+	if isPartitioned && slices.ContainsFunc(a.addresses, func(ip *address) bool { return ip.state.isPresent() }) {
+		return // new claims would make a holder that can only send count as alive again, and delay the failover
+	}
+	hasOtherSites := a.opts.HasOtherSites != nil && a.opts.HasOtherSites()
+	isLastChoice := a.opts.Readiness.Decision().IsLastChoice
+	for _, ip := range a.addresses {
+		servesOtherSites := hasOtherSites && ip.Prefer != a.opts.NodeName
+		hasHolder := ip.isHeld() || ip.isClaimedByOther(view, a.opts.SelfID, func(c VIPClaim) bool { return c.Held })
+		isUnheld := !hasHolder && !isPartitioned && ip.cloud == nil // a hook takes long, and its failure is published
+		isAbandoned := ip.unheld.Update(isUnheld) >= maxUnheldTime
+		isLinkFailing := ip.link.failing.Holds() && ip.link.isExpectedToWork(ip.state.Link)
+		ip.waits = (isLastChoice || servesOtherSites || isLinkFailing) && !isAbandoned
+		a.updateSubstitute(ip, view, servesOtherSites)
+	}
+}
