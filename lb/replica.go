@@ -15,7 +15,7 @@ import (
 )
 
 // During a binary upgrade two processes serve traffic. One, the primary, owns the shared state; the balancer of the
-// other is a replica. This file implements both roles; package node/replica connects them. A replica is never reloaded.
+// other is a replica. This file implements both roles; package node/process/replica connects them. A replica is never reloaded.
 
 // PrimaryProcess is a replica's interface to the process that owns the shared state during a binary upgrade.
 type PrimaryProcess interface {

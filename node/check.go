@@ -16,7 +16,7 @@ import (
 	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/servers"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // CheckOptions controls what Check prints besides warnings and errors.

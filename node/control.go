@@ -10,15 +10,15 @@ import (
 	"os"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/devpath"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
-	"github.com/weir-lb/weir/node/pidfile"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/internal/devpath"
+	"github.com/weir-lb/weir/node/process/pidfile"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // openControl creates the control socket after privileges are dropped, so the worker user and root can use it. The

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/feature/certs"
-	"github.com/weir-lb/weir/node/replica"
+	"github.com/weir-lb/weir/node/process/replica"
 	"github.com/weir-lb/weir/node/statesync"
 )
 

@@ -20,6 +20,8 @@ import (
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/logins"
 	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/migration"
+	"github.com/weir-lb/weir/node/feature/notify"
 	"github.com/weir-lb/weir/node/feature/outlier"
 	"github.com/weir-lb/weir/node/feature/purge"
 	"github.com/weir-lb/weir/node/feature/release"
@@ -29,8 +31,6 @@ import (
 	"github.com/weir-lb/weir/node/feature/sharedload"
 	"github.com/weir-lb/weir/node/feature/tokens"
 	"github.com/weir-lb/weir/node/feature/tracing"
-	"github.com/weir-lb/weir/node/internal/migration"
-	"github.com/weir-lb/weir/node/internal/notify"
 	"github.com/weir-lb/weir/node/monitor"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // visitCounter is the example of "Add a feature" in CONTRIBUTING.md. It counts visits in whichever process is the primary.

@@ -3,9 +3,9 @@ package node
 import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/ingress"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // ingressSource serves the http and stream blocks that the Ingress controller has generated, or those of the local file until it has

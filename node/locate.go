@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 // RunningInstance identifies the running weir that uses a configuration file.

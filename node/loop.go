@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/privsep"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/process/privsep"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // mainLoop is the state of a serving node's command loop. Slow work (building a configuration, draining) runs in other

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 )
 
 func TestMemoryLimit(t *testing.T) {

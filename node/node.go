@@ -20,12 +20,12 @@ import (
 	"github.com/weir-lb/weir/node/failover/steering"
 	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 	"github.com/weir-lb/weir/node/preflight"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
+	"github.com/weir-lb/weir/node/process/upgrade"
 	"github.com/weir-lb/weir/node/statesync"
-	"github.com/weir-lb/weir/node/upgrade"
 )
 
 // Node is one weir instance. Run must be called only once.

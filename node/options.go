@@ -16,8 +16,8 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // DefaultPIDFile is the pid file of a configuration without a pid directive.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/privsep"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/process/privsep"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // findWorkerUser returns the user that serves a local configuration, or nil if the process keeps its own.

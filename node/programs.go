@@ -7,7 +7,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // checkPrograms returns an error for the first program of local_check or notify that would not run. privileged may be nil.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/runas"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/process/runas"
 )
 
 // sharedSource serves the http and stream blocks of the cluster's shared configuration, or those of the local file until

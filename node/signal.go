@@ -18,8 +18,8 @@ import (
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/failover/handover"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
-	"github.com/weir-lb/weir/node/pidfile"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/pidfile"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // Signal sends a -s signal (stop, quit, reopen, reload) to the process in the configured pid file. It prints any error

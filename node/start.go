@@ -5,7 +5,6 @@ import (
 	"runtime"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
@@ -13,8 +12,9 @@ import (
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/bgp"
 	"github.com/weir-lb/weir/node/feature/audit"
-	"github.com/weir-lb/weir/node/pidfile"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
+	"github.com/weir-lb/weir/node/process/pidfile"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // start starts the node. Each component registers a stop hook, which shutdown runs in reverse order. Nothing is served

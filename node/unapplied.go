@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // unappliedChanges tracks what the configuration files say but a reload cannot apply. Its methods are safe for

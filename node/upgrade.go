@@ -18,9 +18,9 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/node/pidfile"
-	"github.com/weir-lb/weir/node/privsep"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/process/pidfile"
+	"github.com/weir-lb/weir/node/process/privsep"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // This file connects package upgrade to the node: first as the old process, then as the new one.

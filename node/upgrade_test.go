@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/disktest"
-	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 // After a failed upgrade the node rejoins its cluster, even if another process has taken its DNS port.

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
-	"github.com/weir-lb/weir/node/pidfile"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/pidfile"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // The data directory is closed to the members of viewer_group, so they use the control socket next to the pid file. Every user can

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 // underLimits is a shell command that runs its arguments with 1 GB of memory and a minute of CPU time. Unlike the resident

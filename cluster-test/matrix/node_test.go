@@ -19,7 +19,7 @@ import (
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/monitor"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 const (

@@ -3,10 +3,10 @@ package matrix
 import (
 	"context"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/rolls"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 func rollOperations() []*operation {

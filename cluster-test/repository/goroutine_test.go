@@ -23,7 +23,7 @@ func unsupervisedGoroutines() map[string]string {
 		"node cancelWhenUnresponsive":          noNode,
 		"node servePprof":                      "net/http recovers the panics of handlers",
 		"node/preflight RunSubprocess":         noNode,
-		"node/privsep":                         privileged,
+		"node/process/privsep":                 privileged,
 		"node/failover/vip enqueue":            privileged,
 		"node/failover/vip setRunning":         privileged,
 		"internal/hook Run":                    noLogic,
@@ -37,7 +37,7 @@ func unsupervisedGoroutines() map[string]string {
 		"lb/proxy Watch":                       noLogic,
 		"lb/quicserver send":                   noLogic,
 		"lb/yield":                             noLogic,
-		"node/upgrade StartBinary":             noLogic,
+		"node/process/upgrade StartBinary":     noLogic,
 	}
 }
 

@@ -38,13 +38,13 @@ func hostExceptions() hostExceptionTable {
 	return hostExceptionTable{
 		usesNetwork: {
 			"lb/quicserver":             upgrade,
-			"node/privsep":              privsep,
+			"node/process/privsep":      privsep,
 			"node/failover/vip/ping.go": kernel,
 		},
 		runsProgram: {
 			"discovery/kube/plugin.go": "a kubeconfig's credential plugin needs the user's terminal",
-			"node/privsep":             privsep,
-			"node/upgrade":             upgrade,
+			"node/process/privsep":     privsep,
+			"node/process/upgrade":     upgrade,
 		},
 		usesFiles: {
 			"consensus/boltstore.go":            "bbolt needs an *os.File; the store calls Host.AccessDisk first",
@@ -60,12 +60,12 @@ func hostExceptions() hostExceptionTable {
 			"node/locate.go":                    otherFiles,
 			"node/log.go":                       otherFiles,
 			"node/memory.go":                    kernel,
-			"node/pidfile":                      otherFiles,
+			"node/process/pidfile":              otherFiles,
 			"node/preflight/traffic.go":         kernel,
-			"node/privsep":                      privsep,
+			"node/process/privsep":              privsep,
 			"node/setup":                        "it prepares the files of a node that does not run yet",
 			"node/signal.go":                    otherFiles,
-			"node/upgrade":                      upgrade,
+			"node/process/upgrade":              upgrade,
 			"node/validate.go":                  kernel,
 			"node/viewergroup.go":               socketFile,
 			"node/failover/vip/hookprogram.go":  otherFiles,
@@ -81,7 +81,7 @@ func hostExceptions() hostExceptionTable {
 			"node/control/handover.go":     upgrade,
 			"node/ingress/options.go":      offline,
 			"node/preflight/subprocess.go": trial,
-			"node/privsep":                 privsep,
+			"node/process/privsep":         privsep,
 		},
 	}
 }

@@ -11,16 +11,16 @@ import (
 func packageLayers() [][]string {
 	return [][]string{
 		{
-			"docs", "internal/devpath", "internal/nginxdiff", "lb/outcome", "internal/retry", "internal/sustained",
+			"docs", "node/internal/devpath", "internal/nginxdiff", "lb/outcome", "internal/retry", "internal/sustained",
 			"lb/internal/websocket", "lb/internal/window",
 		},
 		{
-			"internal/ascii", "internal/fifo", "lb/internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
-			"lb/activity", "internal/buildinfo", "internal/rollreport",
+			"internal/ascii", "internal/fifo", "lb/internal/jsonescape", "node/jsonrename", "internal/task", "internal/testtier",
+			"lb/activity", "node/internal/buildinfo", "node/feature/rolls/rollreport",
 			"internal/hook", "lb/idle", "node/failover/netif", "internal/resolvconf", "internal/tick", "lb/internal/worklist",
 		},
 		{"internal/stickymiss", "node/failover/nft"},
-		{"node/failover/arptable", "internal/host", "lb/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
+		{"node/failover/arptable", "internal/host", "lb/loadsync", "internal/logredact", "internal/manual", "node/internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "lb/internal/hostsfile",
 			"internal/suggest",
@@ -28,9 +28,9 @@ func packageLayers() [][]string {
 		},
 		{
 			"api/dashboard", "config", "discovery/dnstest", "internal/includes",
-			"internal/errorlog", "internal/roll", "internal/runas",
+			"internal/errorlog", "internal/roll", "node/process/runas",
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
-			"node/capability", "node/fdpass", "node/pidfile",
+			"node/capability", "node/process/fdpass", "node/process/pidfile",
 		},
 		{"node/failover/readiness", "node/failover/steerer"},
 		{
@@ -43,7 +43,7 @@ func packageLayers() [][]string {
 		{
 			"config/reference/generate", "consensus",
 			"lb/accesslog", "lb/client", "lb/keyval", "internal/regexsample",
-			"node/history", "node/privsep", "node/store",
+			"node/history", "node/process/privsep", "node/store",
 		},
 		{
 			"lb/request",
@@ -52,7 +52,7 @@ func packageLayers() [][]string {
 		{
 			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/oidc", "lb/route", "lb/static",
 		},
-		{"internal/configlint", "internal/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
+		{"internal/configlint", "node/ingress/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
 		{"internal/configdiff", "lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
@@ -60,10 +60,10 @@ func packageLayers() [][]string {
 		{"internal/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
 		{anyFeature},
-		{"node/internal/migration", "node/failover/steering", "node/monitor", "node/preflight"},
-		{"node/configcheck", "node/internal/notify"},
-		{"api", "node/apiport", "node/control", "node/replica"},
-		{"node/upgrade"},
+		{"node/feature/migration", "node/failover/steering", "node/monitor", "node/preflight"},
+		{"node/configcheck", "node/feature/notify"},
+		{"api", "node/apiport", "node/control", "node/process/replica"},
+		{"node/process/upgrade"},
 		{"node"},
 		{"cmd/weir/cli"},
 		{"cmd/entrypoint", "cmd/package", "cmd/weir", "internal/manual/siteindex"},
@@ -200,8 +200,8 @@ func libraryUsers() map[string][]string {
 		"github.com/lestrrat-go/strftime": {"lb/request"},
 		"golang.org/x/crypto":             {"lb/tlsconfig", "lb/sticky", "lb/htpasswd", "lb/preread", "cluster-test"},
 		"golang.org/x/sys": {"internal/fifo", "internal/hook", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "node/apiport", "node/control",
-			"lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/failover/vip", "node/privsep", "node/upgrade", "node/failover/bgp",
-			"internal/host", "internal/runas", "node/failover/arptable", "node/failover/nft", "node/failover/steerer",
+			"lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/failover/vip", "node/process/privsep", "node/process/upgrade", "node/failover/bgp",
+			"internal/host", "node/process/runas", "node/failover/arptable", "node/failover/nft", "node/failover/steerer",
 			"cluster-test/network", "cluster-test", "internal/testing/simhost"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
 		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},

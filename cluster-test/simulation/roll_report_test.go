@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/rolls"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 // A standalone node opens no cluster port. With a data directory, runtime changes survive a restart.

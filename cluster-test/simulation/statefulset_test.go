@@ -19,8 +19,8 @@ import (
 	"github.com/weir-lb/weir/discovery/kube"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/ingress"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 )
 
 // statefulSet plays Kubernetes for the replicas of an Ingress controller. Each pod is a new machine.

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/node/admin"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/rolls"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
 )

@@ -22,7 +22,7 @@ import (
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/preflight"
-	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/process/upgrade"
 )
 
 func main() {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // Cluster is a running weir. Its methods are not called concurrently.

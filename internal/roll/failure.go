@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // judge fails the roll if a restarted server has failed its watch.

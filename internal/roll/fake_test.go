@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/outcome"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // plan finds the units and their order, and prints the warnings. It changes nothing.

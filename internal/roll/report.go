@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // reporter remembers what the cluster knows of the roll.

@@ -1,7 +1,7 @@
 package roll
 
 import (
-	"github.com/weir-lb/weir/internal/rollreport"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // Result says what a roll has done, whether or not it has succeeded. It names a dual-stack backend by its IPv4 address.

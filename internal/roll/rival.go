@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 const (

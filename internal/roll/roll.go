@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // Command runs a program for the server with an address. It returns when that has ended, and ends it when ctx is done.

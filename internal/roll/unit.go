@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/lb/idle"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // unit is what one run of the command restarts: a backend, or all backends of a host.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // There are more locations than slots, so that requests evict each other's counts while a reader flushes them.

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/internal/testing/golden"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
@@ -17,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // TestWireFormats pins the documents of the API that are also stored or sent between nodes. Members may be added but not renamed or

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // schemaBuilder derives the schemas of an OpenAPI document from Go types.

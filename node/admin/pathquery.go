@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // COMPAT(0.3.0): It sends and answers three queries only as paths below pathQueryPrefix, through rpcAPIGet. Delete this file with its

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/jsonrename"
 	"github.com/weir-lb/weir/node/transport"
 )
 

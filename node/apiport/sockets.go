@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/process/fdpass"
 )
 
 // socket is a listening socket.

@@ -22,12 +22,12 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/internal/memo"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/transport"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 	"github.com/weir-lb/weir/node/transport"
 )
 

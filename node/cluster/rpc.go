@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/internal/retry"
+	"github.com/weir-lb/weir/node/jsonrename"
 	"github.com/weir-lb/weir/node/transport"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/configblocks"
-	"github.com/weir-lb/weir/internal/devpath"
 	"github.com/weir-lb/weir/internal/suggest"
+	"github.com/weir-lb/weir/node/internal/devpath"
 )
 
 // listResources records the ports, logs, stored certificates and secrets that cfg needs.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // maxGuestConns limits the connections of each member of the viewer group, and those of all other users together.

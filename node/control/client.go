@@ -15,11 +15,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/runas"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
+	"github.com/weir-lb/weir/node/process/runas"
 )
 
 // Client sends requests to a node's control socket, or over the network. A request fails with an *admin.Error if the node rejects

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/internal/ingressmetrics"
+	"github.com/weir-lb/weir/node/ingress/ingressmetrics"
 )
 
 // MetricLabels tells to which objects the parts of a translation belong.

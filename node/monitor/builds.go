@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 )
 
 // maxNodesPerBuild limits the names that the notice lists for each build.

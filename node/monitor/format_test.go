@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/internal/testing/golden"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // TestRPCFormats pins the requests and responses that nodes exchange. Members may be added but not renamed or removed.

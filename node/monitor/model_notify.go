@@ -2,7 +2,7 @@ package monitor
 
 import "github.com/weir-lb/weir/node/admin"
 
-// NotifyTestEndpoint is served by package node/internal/notify, which commands cannot import. It needs the role admin, because the output of
+// NotifyTestEndpoint is served by package node/feature/notify, which commands cannot import. It needs the role admin, because the output of
 // a program may hold its credentials.
 var NotifyTestEndpoint = admin.Endpoint[admin.None, NotifyTestResult]{
 	Method:  "POST",

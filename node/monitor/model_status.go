@@ -1,11 +1,11 @@
 package monitor
 
 import (
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 )
 
 // observer observes this node once a second and for each health query. It records statistics, events and the start time

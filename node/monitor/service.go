@@ -23,7 +23,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover"
@@ -31,6 +30,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/internal/memo"
 )
 
 // Options holds the dependencies of a Service.

@@ -3,11 +3,11 @@ package monitor
 import (
 	"slices"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 )
 
 // Status returns the status of this node and its cluster.

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // RunSubprocess is the main function of the subprocess of a Trial. It returns when stdin is closed, as it is when the node dies.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/buildinfo"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 )
 
 // syncPeer is a node that has responded to the startup sync.

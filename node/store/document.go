@@ -7,7 +7,7 @@ import (
 	"reflect"
 
 	"github.com/weir-lb/weir/internal/durable"
-	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // ReadWriter is the part of Store that a Document needs.

@@ -1,9 +1,9 @@
 package management
 
 import (
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/rolls"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // checkRoll checks that the progress and the end of a roll are shown, and that its reason stays text.

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/discovery/kube"
 	"github.com/weir-lb/weir/internal/resolvconf"
 	"github.com/weir-lb/weir/node"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 const ingressArguments = "[check|render] [FILE]... [OPTION]..."

@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/ingress"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 )
 
 // readObjects reads the objects in the files that follow the subcommand, or else those of the cluster.

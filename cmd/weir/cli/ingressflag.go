@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/ingress"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 )
 
 // ingressFlags is the command line of `weir ingress`. Where ingress-nginx has the same option, it has that name.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/ingressmetrics"
+	"github.com/weir-lb/weir/node/ingress/ingressmetrics"
 )
 
 // addIngressMetricsFlags sets o to its defaults, and adds the options that change it.

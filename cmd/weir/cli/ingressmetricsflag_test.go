@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-lb/weir/internal/ingressmetrics"
+	"github.com/weir-lb/weir/node/ingress/ingressmetrics"
 )
 
 func TestIngressMetricsFlags(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 func runWithOutput(h host.Host, args ...string) string {

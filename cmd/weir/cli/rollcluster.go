@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/roll"
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/rolls"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 

@@ -5,7 +5,7 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // Author returns the name under which a node records what this process and its children send to the control socket.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // JSONShape lists the JSON members of v's type, one per line, as "prefix.path type options". It does not depend on Go

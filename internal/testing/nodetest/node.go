@@ -19,7 +19,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/ingresscontroller"
+	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 )
 
 // version is that of the nodes and the commands.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/jsonrename"
 )
 
 // The CLI drives a rolling upgrade through one node, which forwards the commands to the others. No binary is

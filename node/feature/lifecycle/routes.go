@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 )
 
 // The operations of this feature.

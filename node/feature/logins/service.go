@@ -15,11 +15,11 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/internal/memo"
 	"github.com/weir-lb/weir/node/store"
 )
 

@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
 )
 
 // Member is a node of the cluster in the list of nodes.

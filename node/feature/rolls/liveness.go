@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // signOfLife is what a node knows about a roll that has not ended. Its times are those of the node's own clock.

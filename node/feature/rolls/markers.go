@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/rollreport"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // marker is an admin state that a roll has set.

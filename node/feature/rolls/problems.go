@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 	"github.com/weir-lb/weir/node/history"
 )
 

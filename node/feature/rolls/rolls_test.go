@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/rollreport"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
 )
 
 // trafficState is what one process does for the running rolls.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/weir-lb/weir/internal/ingressmetrics"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/ingress"
+	"github.com/weir-lb/weir/node/ingress/ingressmetrics"
 )
 
 // TrafficSource is what the metrics need of the balancer.

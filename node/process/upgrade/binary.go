@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
-	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/privsep"
 )
 
 // CheckBinary verifies that path is a weir binary that can take over from this process. When weir runs as root, the file and its

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/failover/bgp"
-	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/replica"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/replica"
 )
 
 // Node is what an upgrade needs from the old process. Its methods are called from those of NewProcess.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/internal/ingressmetrics"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/node/ingress"
+	"github.com/weir-lb/weir/node/ingress/ingressmetrics"
 )
 
 // meteredController is a Controller that gets its objects from the test. Services without endpoints of their own share a backend.

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/process/fdpass"
 )
 
 // privRequest is a request to the privileged process. It holds only fixed-size numbers that select items of the

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/configblocks"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 // configuredFile is a file that a configuration names, and its access mode.

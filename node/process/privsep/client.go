@@ -20,8 +20,8 @@ import (
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 // Client is the serving process's handle to the privileged process. Each operation is tried locally

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/process/fdpass"
 )
 
 // The privileged process runs the programs of local_check and notify. Each run has a connection of its own, which carries a hook.Input

@@ -25,9 +25,9 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/internal/memo"
 	"github.com/weir-lb/weir/node/monitor"
 )
 

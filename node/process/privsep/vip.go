@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/node/failover/netif"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
-	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/process/fdpass"
 )
 
 // The privileged process configures virtual IPs in the kernel for the serving process. These requests use their own

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/failover/vip"
-	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/process/fdpass"
 )
 
 // testPrivsep runs the privileged side in the test process and records its warnings.

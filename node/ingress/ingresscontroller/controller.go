@@ -18,12 +18,12 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/kube"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/ingressmetrics"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/ingress"
+	"github.com/weir-lb/weir/node/ingress/ingressmetrics"
 )
 
 // Options is what the command line sets.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/runas"
+	"github.com/weir-lb/weir/node/process/runas"
 	"github.com/weir-lb/weir/node/transport"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/runas"
+	"github.com/weir-lb/weir/node/process/runas"
 )
 
 // DropPrivileges permanently switches the process to the worker user and group. It drops all capabilities, except

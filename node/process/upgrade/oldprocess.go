@@ -7,14 +7,14 @@ import (
 	"io"
 	"os"
 
-	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/bgp"
-	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/replica"
+	"github.com/weir-lb/weir/node/internal/buildinfo"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/replica"
 )
 
 // OldProcess is the new process's handle to the process that it replaces. Startup calls ConnectToOldProcess, AcquireResources, TakeOver and

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/fifo"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/node/fdpass"
-	"github.com/weir-lb/weir/node/pidfile"
+	"github.com/weir-lb/weir/node/process/fdpass"
+	"github.com/weir-lb/weir/node/process/pidfile"
 )
 
 // ConfigLoader parses the configuration, reading its files through the given functions; see config.Options.

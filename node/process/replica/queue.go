@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/process/fdpass"
 )
 
 // ConnQueue is a listening socket without an address, shared by the old and new processes of successive upgrades. Any of
