@@ -83,7 +83,7 @@ SITE_DIR := bin/site
 site: need-go ## Build the manual as a static site with search, in bin/site. Needs MkDocs and its Material theme. SITE_URL=https://… adds a 404 page and a sitemap.
 	@mkdocs build --help 2>/dev/null | grep -q material || { \
 	  echo 'MkDocs or its Material theme is missing: on Debian or Ubuntu, run "sudo apt install mkdocs-material".' >&2; exit 1; }
-	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o bin/siteindex ./internal/manual/siteindex
+	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o bin/siteindex ./cmd/weir/manual/siteindex
 	@PYTHONDONTWRITEBYTECODE=1 mkdocs build -f docs/site/mkdocs.yml -d "$$(realpath -m "$(SITE_DIR)")"
 	@echo 'open $(SITE_DIR)/index.html in a browser'
 

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // skewedStore shifts the timestamps of log entries to simulate a leader with a wrong clock.

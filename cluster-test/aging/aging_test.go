@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func TestMain(m *testing.M) { testbuild.Main(m) }

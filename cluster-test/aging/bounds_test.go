@@ -34,7 +34,7 @@ func bounds() []bound {
 		{row: "Versions of the shared configuration", names: `state documents config$`},
 		{row: "The Raft log", names: `file raft/|^heap .*consensus\.\(\*boltStore\)`},
 		{row: "Removed nodes", names: `state removed nodes|^heap .*consensus/state\.\(\*(JoinNode|RemoveNode)\)`},
-		{row: "What departed nodes have reported", names: `^heap .*(reportStore\)\.reporter|gossip\.nodeID\.String|internal/reach\.)`, keptFor: 6 * time.Hour},
+		{row: "What departed nodes have reported", names: `^heap .*(reportStore\)\.reporter|gossip\.nodeID\.String|failover/reach\.)`, keptFor: 6 * time.Hour},
 		{row: "Traces", names: `^heap .*lb\.\(\*tracer\)`},
 		{row: "Recent log messages", names: `^heap .*(internal/errorlog\.|gossip\.\(\*logger\)|gossip\.delegate\.admit)`},
 		{row: "Request IDs", names: `file state/lkg\.bin|^heap .*consensus/state\.resultCache`, keptFor: time.Hour},

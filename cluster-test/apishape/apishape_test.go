@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/golden"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func TestMain(m *testing.M) { testbuild.Main(m) }

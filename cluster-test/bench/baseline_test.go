@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // corkedConn buffers writes until the next read.

@@ -23,7 +23,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 const wrkText = `Running 2s test @ http://127.0.0.1:9000/1k

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestTransfersCrossLink runs a small transfer of each kind and protocol through the real peers. A busy machine only makes it slower.

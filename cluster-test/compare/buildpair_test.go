@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // expectFinding compares the last release with the working tree on the case of a seed, and requires a finding that matches. The

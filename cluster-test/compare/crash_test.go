@@ -22,7 +22,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // maxPeakMemory is the RSS that no case may reach. An idle weir uses about 30 MB.

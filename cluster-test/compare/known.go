@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/nginxdiff"
+	"github.com/weir-lb/weir/config/tools/nginxdiff"
 )
 
 // knownReason returns the reason for an intentional difference in the trial t, or nil if d is unexpected.

@@ -36,7 +36,7 @@ const (
 )
 
 // paramsDir holds the packages' fastcgi_params and similar files.
-const paramsDir = "internal/includes/params"
+const paramsDir = "config/includes/params"
 
 func main() {
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/configlint"
+	"github.com/weir-lb/weir/config/tools/configlint"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/node/configcheck"
 )

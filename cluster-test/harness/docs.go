@@ -147,7 +147,7 @@ func LoadConfig(text string) (*config.Config, error) {
 		File: "/etc/weir/weir.conf",
 		ReadFile: func(name string) ([]byte, error) {
 			if name != "/etc/weir/weir.conf" {
-				return os.ReadFile(filepath.Join(RepoRoot, "internal/includes/params", strings.TrimPrefix(name, "/etc/weir/")))
+				return os.ReadFile(filepath.Join(RepoRoot, "config/includes/params", strings.TrimPrefix(name, "/etc/weir/")))
 			}
 			return []byte(text), nil
 		},

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestMachine checks that a machine has its own hostname, files and services, and keeps its files after a power-off.

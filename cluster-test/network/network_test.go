@@ -14,7 +14,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/process"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // Wait long for a packet that should arrive, and briefly for one that should be dropped.

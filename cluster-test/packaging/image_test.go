@@ -20,7 +20,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/registry"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // image is a container image read from an OCI archive.

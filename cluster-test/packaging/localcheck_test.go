@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestLocalCheckGuide runs the guide's checks under the packaged unit, with "user".

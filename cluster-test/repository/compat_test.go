@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // compatMarker starts a comment on code that serves only a node or process of one release. It is split so that this file does not match.

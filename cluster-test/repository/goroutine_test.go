@@ -19,7 +19,7 @@ func unsupervisedGoroutines() map[string]string {
 	return map[string]string{
 		"cmd/weir":                             noNode,
 		"cmd/weir/cli":                         noNode,
-		"internal/roll":                        noNode,
+		"cmd/weir/roll":                        noNode,
 		"node cancelWhenUnresponsive":          noNode,
 		"node servePprof":                      "net/http recovers the panics of handlers",
 		"node/preflight RunSubprocess":         noNode,

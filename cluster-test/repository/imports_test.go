@@ -11,24 +11,24 @@ import (
 func packageLayers() [][]string {
 	return [][]string{
 		{
-			"docs", "node/internal/devpath", "internal/nginxdiff", "lb/outcome", "internal/retry", "internal/sustained",
+			"docs", "node/internal/devpath", "config/tools/nginxdiff", "lb/outcome", "internal/retry", "internal/sustained",
 			"lb/internal/websocket", "lb/internal/window",
 		},
 		{
-			"internal/ascii", "internal/fifo", "lb/internal/jsonescape", "node/jsonrename", "internal/task", "internal/testtier",
+			"internal/ascii", "internal/fifo", "lb/internal/jsonescape", "node/jsonrename", "internal/task", "internal/testing/testtier",
 			"lb/activity", "node/internal/buildinfo", "node/feature/rolls/rollreport",
-			"internal/hook", "lb/idle", "node/failover/netif", "internal/resolvconf", "internal/tick", "lb/internal/worklist",
+			"internal/hook", "lb/idle", "node/failover/netif", "cmd/internal/resolvconf", "internal/tick", "lb/internal/worklist",
 		},
 		{"internal/stickymiss", "node/failover/nft"},
-		{"node/failover/arptable", "internal/host", "lb/loadsync", "internal/logredact", "internal/manual", "node/internal/memo"},
+		{"node/failover/arptable", "internal/host", "lb/loadsync", "internal/logredact", "cmd/weir/manual", "node/internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "lb/internal/hostsfile",
 			"internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{
-			"api/dashboard", "config", "discovery/dnstest", "internal/includes",
-			"internal/errorlog", "internal/roll", "node/process/runas",
+			"api/dashboard", "config", "discovery/dnstest", "config/includes",
+			"internal/errorlog", "cmd/weir/roll", "node/process/runas",
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
 			"node/capability", "node/process/fdpass", "node/process/pidfile",
 		},
@@ -42,7 +42,7 @@ func packageLayers() [][]string {
 		},
 		{
 			"config/reference/generate", "consensus",
-			"lb/accesslog", "lb/client", "lb/keyval", "internal/regexsample",
+			"lb/accesslog", "lb/client", "lb/keyval", "config/tools/regexsample",
 			"node/history", "node/process/privsep", "node/store",
 		},
 		{
@@ -52,12 +52,12 @@ func packageLayers() [][]string {
 		{
 			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/oidc", "lb/route", "lb/static",
 		},
-		{"internal/configlint", "node/ingress/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
-		{"internal/configdiff", "lb/health", "lb/proxy", "lb/site"},
+		{"config/tools/configlint", "node/ingress/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
+		{"config/tools/configdiff", "lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
 		{"node/failover/reach"},
-		{"internal/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
+		{"config/tools/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
 		{anyFeature},
 		{"node/feature/migration", "node/failover/steering", "node/monitor", "node/preflight"},
@@ -66,7 +66,7 @@ func packageLayers() [][]string {
 		{"node/process/upgrade"},
 		{"node"},
 		{"cmd/weir/cli"},
-		{"cmd/entrypoint", "cmd/package", "cmd/weir", "internal/manual/siteindex"},
+		{"cmd/entrypoint", "cmd/package", "cmd/weir", "cmd/weir/manual/siteindex"},
 	}
 }
 
@@ -230,7 +230,7 @@ func libraryUsers() map[string][]string {
 		"github.com/vishvananda/netlink":           {"node/failover/vip", "node/failover/arptable", "node/failover/nft", "node/failover/steerer"},
 		"github.com/osrg/gobgp/v4/pkg/packet/bgp":  {"node/failover/bgp"},
 		"github.com/mdlayher/ndp":                  {"node/failover/vip"},
-		"golang.org/x/text":                        {"config", "internal/configtest", "lb/variable"},
+		"golang.org/x/text":                        {"config", "config/tools/configtest", "lb/variable"},
 		"golang.org/x/term":                        {"cmd/weir/cli"},
 	}
 }

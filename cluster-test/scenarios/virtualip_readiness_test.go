@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // startProxyingVIPCluster starts two nodes that pass /app to 10.77.0.50, which never responds to /app/wait. It returns the holder.

@@ -25,7 +25,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // The longest allowed outage of a virtual IP when its node releases it, and when the node dies.

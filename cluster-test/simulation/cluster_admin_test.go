@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/feature/rollout"
 )
 

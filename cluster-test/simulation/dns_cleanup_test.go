@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // A dead node does not keep the answer, because it gets the current version when it returns.

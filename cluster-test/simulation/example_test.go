@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func TestLoginsOutlastLeaderAndDisk(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 const notifyProgram = "/usr/local/bin/weir-mail"

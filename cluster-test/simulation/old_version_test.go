@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 const tooOldText = "is older than weir 0.3.0, so it cannot run beside this version; stop it, install"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // checkVIPStaysOn checks that only n has the virtual IP for a period.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/transport"
 )
 

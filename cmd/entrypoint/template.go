@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weir-lb/weir/internal/resolvconf"
+	"github.com/weir-lb/weir/cmd/internal/resolvconf"
 )
 
 // expandTemplates generates configuration files from the templates in /etc/nginx/templates. It honors the same

@@ -16,7 +16,7 @@ func (r *releaseBuilder) writeArchive(binary, arch string) error {
 		"weir.service":          "cmd/package/linux/weir.service",
 		"weir.logrotate":        "cmd/package/linux/weir.logrotate",
 		"conf/weir.conf":        "cmd/package/linux/weir.conf",
-		"conf/mime.types":       "internal/includes/mime.types",
+		"conf/mime.types":       "config/includes/mime.types",
 		"html/index.html":       "cmd/package/linux/index.html",
 		"man/weir.8.gz":         filepath.Join(r.stagingDir, "weir.8.gz"),
 		"man/weir.conf.5.gz":    filepath.Join(r.stagingDir, "weir.conf.5.gz"),
@@ -24,7 +24,7 @@ func (r *releaseBuilder) writeArchive(binary, arch string) error {
 		"completions/weir.fish": filepath.Join(r.stagingDir, "fish"),
 		"completions/_weir":     filepath.Join(r.stagingDir, "zsh"),
 	}
-	params, err := filepath.Glob("internal/includes/params/*")
+	params, err := filepath.Glob("config/includes/params/*")
 	if err != nil {
 		return err
 	}

@@ -23,9 +23,9 @@ func (r *releaseBuilder) buildImageLayer(binary, arch string) ([]byte, error) {
 	a.addLocalFile("usr/sbin/weir", binary, 0o755)
 	a.addSymlink("usr/sbin/nginx", "weir")
 	a.addLocalFile("etc/nginx/conf.d/default.conf", "cmd/entrypoint/default.conf", 0o644)
-	a.addLocalFile("etc/nginx/mime.types", "internal/includes/mime.types", 0o644)
+	a.addLocalFile("etc/nginx/mime.types", "config/includes/mime.types", 0o644)
 	for _, name := range []string{"fastcgi.conf", "fastcgi_params", "proxy_params", "scgi_params", "uwsgi_params"} {
-		a.addLocalFile("etc/nginx/"+name, "internal/includes/params/"+name, 0o644)
+		a.addLocalFile("etc/nginx/"+name, "config/includes/params/"+name, 0o644)
 	}
 	a.addLocalFile("etc/ssl/certs/ca-certificates.crt", caBundle, 0o644)
 	a.addLocalFile("usr/share/nginx/html/index.html", "cmd/package/linux/index.html", 0o644)

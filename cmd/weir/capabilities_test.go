@@ -9,7 +9,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestFewCapabilities checks the commands, and a second start, for root without CAP_DAC_OVERRIDE, CAP_FOWNER and CAP_KILL.

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestRenewedKey checks a renewed key that only root can read, as certbot leaves it.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // statefulInstance has every kind of runtime state: learned sessions, keyval zones, admin state and health.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // commandAs runs weir as another user, and checks its exit code and that its output contains want.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/oidctest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // problems returns the causes of the first node's problems.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // renegotiating is a TLS 1.2 server that requests a client certificate after reading the request, like servers that

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 const upgradeConf = `proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection "upgrade"; `

@@ -10,7 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // After random changes to one or a few lines, an incrementally built pool equals one built from scratch, and remaining

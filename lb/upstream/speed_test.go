@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	record "github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestBusyPickStaysFast limits the time of a pick and release among 1,000 busy peers. The limit is several times the

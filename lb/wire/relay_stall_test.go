@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb/wire"
 )
 

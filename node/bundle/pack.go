@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/includes"
+	"github.com/weir-lb/weir/config/includes"
 )
 
 // PackOptions describes the node that is to receive a bundle.

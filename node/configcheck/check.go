@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/includes"
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/includes"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/acme"

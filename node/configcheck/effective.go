@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configdiff"
+	"github.com/weir-lb/weir/config/tools/configdiff"
 )
 
 // EffectiveDiff is the difference in behavior between two configurations.

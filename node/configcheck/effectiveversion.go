@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configdiff"
-	"github.com/weir-lb/weir/internal/includes"
+	"github.com/weir-lb/weir/config/includes"
+	"github.com/weir-lb/weir/config/tools/configdiff"
 	"github.com/weir-lb/weir/node/bundle"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configlint"
+	"github.com/weir-lb/weir/config/tools/configlint"
 	"github.com/weir-lb/weir/node/bundle"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/config/includes"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/internal/includes"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bundle"
 )

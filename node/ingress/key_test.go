@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // setKeys replaces the controller's ConfigMap with a text such as "hsts: false ;; use-gzip: true".

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // numbered joins count texts, each with its number.

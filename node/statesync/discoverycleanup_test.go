@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/registry"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // reload activates a configuration.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // setTargets sets the SRV records of app.example to the targets with some host numbers.

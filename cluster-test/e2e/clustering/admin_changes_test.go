@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestAdminChangesReachAllNodes checks that a command on one node takes effect on all, and that clients stay on their

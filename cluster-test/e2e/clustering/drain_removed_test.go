@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/discovery/dnstest"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // awaitDrainDeadline waits until all running nodes keep their last peer until the same time, and returns the reason that they show.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestClusterRejectsForeignNodes checks that foreign nodes and traffic are rejected and logged, with no other effect.

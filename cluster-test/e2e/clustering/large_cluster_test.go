@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // startAtOnce starts all nodes together, and waits until the first one reports them all as healthy.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestConfigDriftInMixedCluster upgrades two of three nodes and rolls one back. Nodes of both versions must report a difference of

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // COMPAT(0.3.0): this whole file. Its default for "hash ... consistent" is by=address.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // cacheStatusOf sends a request, and returns $upstream_cache_status.

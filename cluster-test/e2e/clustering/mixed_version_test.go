@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 )

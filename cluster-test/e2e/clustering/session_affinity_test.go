@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // affinityWorkers is the number of concurrent requests.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestUpgradesKeepMaxConns saturates a server through all nodes while each is upgraded, the load coordinator included.

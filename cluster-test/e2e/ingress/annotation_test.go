@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/kubernetes"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/ingress"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/kubernetes"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // release is the chart and the image of the last release.

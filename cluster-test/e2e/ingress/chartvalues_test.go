@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/kubernetes"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // chartCase has regular expressions for the output of "helm template". One that begins with "!" must not match.

@@ -3,7 +3,7 @@ package ingress
 import (
 	"testing"
 
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func TestClientBehindProxyProtocolCannotChooseItsAddress(t *testing.T) {

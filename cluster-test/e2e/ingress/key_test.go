@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/discovery/kube"
 	"github.com/weir-lb/weir/internal/testing/loopback"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // parseKeys parses a text such as "hsts: false ;; use-gzip: true".

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/node/ingress"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // addHost returns a new host with the described Ingresses, the oldest first.

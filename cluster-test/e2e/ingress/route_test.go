@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/ingress"
 )

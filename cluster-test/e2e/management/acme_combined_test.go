@@ -10,7 +10,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestACMEInSharedConfig obtains a certificate for a shared configuration, serves it by HTTP/3, and restarts all nodes

@@ -24,7 +24,7 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // transferDelay is how long a record takes to reach the second name server of a hostedZone.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/crypto/acme"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // signedRequest returns the protected header and the payload of an ACME request, and leaves its body readable.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/feature/audit"
 )
 

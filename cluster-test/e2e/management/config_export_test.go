@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func TestExportAndDriftCheckByRole(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/examples/selfsigned"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // markup is user input that the dashboard must show as text.

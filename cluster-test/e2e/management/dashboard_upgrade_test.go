@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestDashboardInMixedCluster opens the dashboard of each version through a proxy that sends its API requests to the other one.

@@ -29,7 +29,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // browserSite is a cluster that a browser reaches as app.test, which is another site than the provider's 127.0.0.1.

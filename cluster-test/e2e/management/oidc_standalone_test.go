@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestOIDCStandalone checks that sessions survive an upgrade, and with a data directory a crash.

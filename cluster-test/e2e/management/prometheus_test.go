@@ -23,7 +23,7 @@ import (
 	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // rateWindow replaces the five minutes of the alert rules and Grafana's rate interval.

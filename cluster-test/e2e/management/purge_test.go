@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // checkResponse returns an error unless a request gets a response that starts with want, as "STATUS BODY".

@@ -27,7 +27,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"

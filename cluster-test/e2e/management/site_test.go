@@ -17,10 +17,10 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cmd/weir/manual"
 	"github.com/weir-lb/weir/docs"
-	"github.com/weir-lb/weir/internal/manual"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestSite checks the documentation site that `make site` builds. To look at it, set WEIR_SCREENSHOTS to a directory.

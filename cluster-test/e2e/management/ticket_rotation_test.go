@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/internal/testing/tlstest"
-	"github.com/weir-lb/weir/internal/testtier"
 )
 
 const handshakeRecordType = 22

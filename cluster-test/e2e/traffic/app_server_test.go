@@ -132,7 +132,7 @@ func startWebServer(t *testing.T, name, conf string, replacements ...string) *we
 	} else {
 		binary = testbuild.Weir(t)
 		main = program.KeepRoot() + main // like nginx without a master process; the sockets of the applications are root's
-		params = filepath.Join(harness.RepoRoot, "internal/includes/params")
+		params = filepath.Join(harness.RepoRoot, "config/includes/params")
 	}
 	params, err = filepath.Abs(params)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // wantTranscript is what every client implementation must report with its default settings.

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func expressDir() string { return filepath.Join(harness.RepoRoot, "cluster-test", "express") }

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // h2Site is weir in front of an example backend, serving HTTP/2 with and without TLS.

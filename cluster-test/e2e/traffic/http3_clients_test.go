@@ -21,7 +21,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // http3Site is weir with HTTP/2, HTTP/3 and an Alt-Svc header, in front of a small application.

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestHTTP3PathMTU downloads a page with ngtcp2's client through a router.

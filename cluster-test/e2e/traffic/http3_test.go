@@ -23,7 +23,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // quicSite is a weir process with HTTP/3 in front of a backend that echoes request bodies.

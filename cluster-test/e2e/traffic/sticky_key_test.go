@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestStandaloneNodesShareStickyKey checks that standalone nodes with one sticky_key file accept each other's cookies,

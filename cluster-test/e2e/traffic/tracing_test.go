@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestTracingAcrossUpgrade checks that the old process exports its pending spans, and that the new one traces too.

@@ -29,9 +29,9 @@ contents:
   - {src: "${STAGE}/manual/", dst: /usr/share/doc/weir, expand: true, file_info: {mode: 0644}}
   - {src: cmd/package/linux/weir.service, dst: /usr/lib/systemd/system/weir.service, file_info: {mode: 0644}}
   - {src: cmd/package/linux/weir.conf, dst: /etc/weir/weir.conf, type: config|noreplace, file_info: {mode: 0644}}
-  - {src: internal/includes/mime.types, dst: /etc/weir/mime.types, type: config|noreplace, file_info: {mode: 0644}}
-  - {src: internal/includes/params/*, dst: /etc/weir/, type: config|noreplace, file_info: {mode: 0644}, packager: rpm}
-  - {src: internal/includes/params/*, dst: /usr/share/weir/params/, file_info: {mode: 0644}, packager: deb} # see deb/postinst
+  - {src: config/includes/mime.types, dst: /etc/weir/mime.types, type: config|noreplace, file_info: {mode: 0644}}
+  - {src: config/includes/params/*, dst: /etc/weir/, type: config|noreplace, file_info: {mode: 0644}, packager: rpm}
+  - {src: config/includes/params/*, dst: /usr/share/weir/params/, file_info: {mode: 0644}, packager: deb} # see deb/postinst
   - {src: cmd/package/linux/weir.logrotate, dst: /etc/logrotate.d/weir, type: config|noreplace, file_info: {mode: 0644}}
   - {src: cmd/package/linux/index.html, dst: /usr/share/weir/html/index.html, file_info: {mode: 0644}}
   - {dst: /var/log/weir, type: dir, file_info: {mode: 0750, group: adm}}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configdiff"
+	"github.com/weir-lb/weir/config/tools/configdiff"
 	"github.com/weir-lb/weir/node/configcheck"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/internal/configtest"
+	"github.com/weir-lb/weir/config/tools/configtest"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/configcheck"

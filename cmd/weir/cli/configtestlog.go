@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/internal/configtest"
+	"github.com/weir-lb/weir/config/tools/configtest"
 	"github.com/weir-lb/weir/node/configcheck"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-lb/weir/cmd/weir/manual"
 	"github.com/weir-lb/weir/config/reference"
 	"github.com/weir-lb/weir/docs"
-	"github.com/weir-lb/weir/internal/manual"
 )
 
 // The number of topics that a search lists, and that follow the help of a command, directive or variable.

@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/weir-lb/weir/cmd/internal/resolvconf"
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/kube"
-	"github.com/weir-lb/weir/internal/resolvconf"
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/process/privsep"
 )

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-lb/weir/internal/roll"
+	"github.com/weir-lb/weir/cmd/weir/roll"
 	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"

@@ -12,8 +12,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/weir-lb/weir/cmd/weir/roll"
 	"github.com/weir-lb/weir/internal/hook"
-	"github.com/weir-lb/weir/internal/roll"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/servers"
 )

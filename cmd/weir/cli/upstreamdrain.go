@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-lb/weir/internal/roll"
+	"github.com/weir-lb/weir/cmd/weir/roll"
 	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/servers"

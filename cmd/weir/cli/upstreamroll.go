@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/internal/roll"
+	"github.com/weir-lb/weir/cmd/weir/roll"
 )
 
 // rollOptions holds the options that only `weir upstream roll` has.

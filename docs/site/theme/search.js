@@ -1,4 +1,4 @@
-// The site's search box. The Go package internal/manual computes the scores, and this file evaluates a query as its Search does.
+// The site's search box. The Go package cmd/weir/manual computes the scores, and this file evaluates a query as its Search does.
 'use strict';
 
 /** @typedef {{page: string, anchor: string, title: string, text: string}} Section */

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 func TestMain(m *testing.M) { Main(m) }

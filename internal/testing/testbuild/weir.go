@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // LastRelease is the commit of 0.3.0, the release that users upgrade from. The working tree must form a cluster with it, and take over

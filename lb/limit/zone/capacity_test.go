@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // TestCapacityForAnyKeys checks that a zone holds the documented number of keys, whatever they look like.

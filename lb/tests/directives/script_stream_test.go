@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/internal/testing/golden"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 

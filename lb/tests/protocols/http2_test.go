@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/lbtest"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb/http3"
 	"github.com/weir-lb/weir/lb/lbtest"
 )

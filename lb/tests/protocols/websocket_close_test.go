@@ -15,7 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/http3"
 	"github.com/weir-lb/weir/lb/lbtest"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/store"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/capability"

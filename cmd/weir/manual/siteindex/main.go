@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/weir-lb/weir/internal/manual"
+	"github.com/weir-lb/weir/cmd/weir/manual"
 )
 
 func main() {

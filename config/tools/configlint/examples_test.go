@@ -39,7 +39,7 @@ func TestRuleExamples(t *testing.T) {
 		"missing-resolver":        {"/", "", "Bad Gateway", "GET /"},
 		"error-log-off":           {"/", "", "file named off", "home page"},
 	}
-	page, err := os.ReadFile("../../docs/reference/lint.md")
+	page, err := os.ReadFile("../../../docs/reference/lint.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/regexsample"
+	"github.com/weir-lb/weir/config/tools/regexsample"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

@@ -1,7 +1,7 @@
 // Package nginxdiff defines the differences from nginx that docs/reference/nginx-differences.md lists, for that page, for
 // "weir config lint" and for the comparison with nginx. Those of single directives are in package config/reference.
 //
-// After editing them, update the page with `go test ./internal/nginxdiff -update`.
+// After editing them, update the page with `go test ./config/tools/nginxdiff -update`.
 package nginxdiff
 
 // Difference is an intended difference from nginx. Its fields are Markdown, with links relative to docs/reference.

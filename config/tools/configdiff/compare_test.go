@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/includes"
+	"github.com/weir-lb/weir/config/includes"
 )
 
 func tryLoad(text string) (Input, error) {

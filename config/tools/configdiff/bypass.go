@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configlint"
+	"github.com/weir-lb/weir/config/tools/configlint"
 )
 
 // bypass is a step of the rewrite phase with which a request may get content before the access phase has checked it.

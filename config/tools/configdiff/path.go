@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/regexsample"
+	"github.com/weir-lb/weir/config/tools/regexsample"
 	"github.com/weir-lb/weir/lb/route"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/config/reference"
+	"github.com/weir-lb/weir/config/tools/nginxdiff"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/internal/nginxdiff"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

@@ -23,7 +23,7 @@ func readFile(t *testing.T, path string) string {
 // directiveRows returns a table row for each page of the directive reference, with links to the entries that differ from nginx.
 func directiveRows(t *testing.T) string {
 	t.Helper()
-	paths, err := filepath.Glob("../../docs/reference/directives/*.md")
+	paths, err := filepath.Glob("../../../docs/reference/directives/*.md")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no directive reference: %v", err)
 	}
@@ -46,7 +46,7 @@ func directiveRows(t *testing.T) string {
 
 func TestPageListsAllDifferences(t *testing.T) {
 	t.Parallel()
-	const path = "../../docs/reference/nginx-differences.md"
+	const path = "../../../docs/reference/nginx-differences.md"
 	page := readFile(t, path)
 	tables := map[string]string{"| Topic | Directives |\n|---|---|\n": directiveRows(t)} // the rows by header
 	for _, d := range All() {

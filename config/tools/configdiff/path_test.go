@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/regexsample"
+	"github.com/weir-lb/weir/config/tools/regexsample"
 )
 
 // TestSearchFindsMovedPaths edits random locations. The search must know each pair of different locations to which a short path leads.

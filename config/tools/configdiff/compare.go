@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configlint"
-	"github.com/weir-lb/weir/internal/regexsample"
+	"github.com/weir-lb/weir/config/tools/configlint"
+	"github.com/weir-lb/weir/config/tools/regexsample"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
