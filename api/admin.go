@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/admin/raftwriter"
 	"github.com/weir-lb/weir/node/feature/acme"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/keyvals"
@@ -14,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // adminAPIName is the first path segment of weir's own API. On any node, it describes the whole cluster.
@@ -23,6 +25,8 @@ const adminAPIName = "weir"
 type Admin struct {
 	Table    *admin.Table
 	Env      *admin.Env
+	Writer   *raftwriter.Writer
+	Cluster  clusterAPI
 	Servers  *servers.Service
 	Keyvals  *keyvals.Service
 	Certs    *certs.Service
@@ -31,6 +35,12 @@ type Admin struct {
 	Monitor  *monitor.Service
 	Releases *release.Service
 	Rollouts *rollout.Service // nil on a standalone node
+}
+
+// clusterAPI is the part of cluster.Cluster that the NGINX Plus API reports on.
+type clusterAPI interface {
+	Link() *transport.Link
+	OtherAliveNodes() (ids []string)
 }
 
 // SetAdmin sets the control plane. Requests that need it fail until it is set.

@@ -163,7 +163,7 @@ func (c *apiCall) commitChange(do func(admin.WriteOptions) (admin.Result, error)
 		LeaderWaitTimeout: -1,
 	})
 	if err == nil {
-		err = c.admin.Env.AwaitApplied(c.r.Context(), result.Index)
+		err = c.admin.Writer.AwaitApplied(c.r.Context(), result.Index)
 	}
 	return result.Index, plusError(err)
 }

@@ -107,7 +107,7 @@ func (c *apiCall) catchUpWithLeader() {
 		return
 	}
 	c.skipLeaderCatchUp = true
-	c.leaderCatchUpFailed = !c.admin.Env.TryCatchUp(c.r.Context())
+	c.leaderCatchUpFailed = !c.admin.Writer.TryCatchUp(c.r.Context())
 	if c.leaderCatchUpFailed {
 		c.responseHeader.Set(admin.HeaderStale, "true")
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/request"
-	"github.com/weir-lb/weir/node/cluster"
 )
 
 // responsesObjectOf sums response counts by status class. From API version 7 on it also lists each status code.
@@ -153,13 +152,13 @@ func getZoneSync(c *apiCall) (any, error) {
 		}
 	}
 	if c.admin != nil {
-		o.Status = syncStatusOf(c.admin.Env.Cluster)
+		o.Status = syncStatusOf(c.admin.Cluster)
 	}
 	return o, nil
 }
 
 // syncStatusOf returns the counters of this node's link to the other nodes.
-func syncStatusOf(c *cluster.Cluster) syncStatusObject {
+func syncStatusOf(c clusterAPI) syncStatusObject {
 	l := c.Link()
 	if l == nil {
 		return syncStatusObject{}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb"
@@ -19,17 +20,17 @@ type acmeClient struct {
 }
 
 // newACMEFeature returns the ACME client, connected to the cluster, which must not be open yet, and to the balancer.
-func (n *Node) newACMEFeature(env *admin.Env, plane *dataPlane) *acme.Feature {
+func (n *Node) newACMEFeature(a *api.Admin, plane *dataPlane) *acme.Feature {
 	responder := acme.NewResponder(n.cluster.Store())
 	manager := acme.NewManager(acme.Options{
 		Store:           n.cluster.Store(),
 		Responder:       responder,
-		Cluster:         acmeCluster{n.cluster, env},
+		Cluster:         acmeCluster{n.cluster, a.Env},
 		Log:             n.logger.errorLogger(),
 		UserAgent:       "weir/" + n.opts.Version,
 		Keyval:          plane.keyvalValue,
 		Tasks:           n.tasks,
-		Audit:           env.Audit,
+		Audit:           a.Env.Audit,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
 
 		HasJoiningReplicas: func() bool { return n.cluster.IsReplica() && n.cluster.Raft().NumJoining() > 0 },
@@ -42,7 +43,7 @@ func (n *Node) newACMEFeature(env *admin.Env, plane *dataPlane) *acme.Feature {
 	n.cluster.HandleMembersOnly(acme.OpenChallengesRPC, manager.HandleOpenChallenges)
 	onDemand := acme.NewOnDemand(manager, plane.ManagedCertificates().ParseKeyPair)
 	plane.ManagedCertificates().SetOnDemandSource(onDemand)
-	return &acme.Feature{Manager: manager, OnDemand: onDemand, Env: env, Certs: plane.certs}
+	return &acme.Feature{Manager: manager, OnDemand: onDemand, Env: a.Env, Writer: a.Writer, Certs: plane.certs}
 }
 
 // keyvalValue implements acme.KeyvalLookup.

@@ -6,8 +6,8 @@ import (
 	"github.com/weir-lb/weir/node/feature/debug"
 )
 
-func (n *Node) newDebugFeature(a *api.Admin) *debug.Service {
-	return debug.New(a.Env, debug.Sources{
+func (n *Node) newDebugFeature(a *api.Admin, plane *dataPlane) *debug.Service {
+	return debug.New(a.Env, plane.Balancer, debug.Sources{
 		Log:              &n.recentLog,
 		GlobalDirectives: n.opts.GlobalDirectives,
 		Status:           func() any { return a.Monitor.Status() },

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/admin/raftwriter"
 	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/failover/handover"
 	"github.com/weir-lb/weir/node/failover/localcheck"
@@ -39,8 +40,7 @@ import (
 func (n *Node) setUpFeatures(plane *dataPlane) error {
 	env := &admin.Env{
 		Cluster:  n.cluster,
-		Syncer:   n.syncer,
-		Balancer: plane.Balancer,
+		AllNodes: func() []admin.Node { return members.ListNodes(n.cluster) },
 		Primary:  plane.replication,
 		Log:      n.logger.errorLogger(),
 		Tasks:    n.tasks,
@@ -52,7 +52,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) error {
 		RunProgram: n.runProgram,
 	}
 	env.ServeAPIRequests(plane.api.Get)
-	a := &api.Admin{Env: env}
+	a := &api.Admin{Env: env, Writer: raftwriter.New(env, n.cluster), Cluster: n.cluster}
 	env.Features = append(n.newFeatures(a, plane), n.ingressFeatures(plane)...)
 	if n.opts.newTestFeature != nil {
 		env.Features = append(env.Features, n.opts.newTestFeature(env))
@@ -63,7 +63,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) error {
 	for _, call := range env.ReplicaCalls() {
 		plane.replication.Handle(call)
 	}
-	a.Table = admin.NewTable(env, env.Features...)
+	a.Table = admin.NewTable(a.Writer, env.Features...)
 	n.admin = a
 	n.rollouts = a.Rollouts
 	return nil
@@ -72,37 +72,43 @@ func (n *Node) setUpFeatures(plane *dataPlane) error {
 // newFeatures returns the features, and sets those that a names. This is the only list of them.
 func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 	env := a.Env
-	a.Servers = servers.New(env)
-	a.Keyvals = keyvals.New(env)
-	a.Certs = certs.New(env)
+	cluster := n.cluster
+	balancer := plane.Balancer
+	a.Servers = servers.New(env, cluster, n.syncer, balancer, a.Writer)
+	a.Certs = certs.New(env, cluster, balancer, a.Writer)
 	plane.certs = a.Certs
 	plane.replication.SetOldProcess(n.oldProc.PID())
 	a.Servers.OldProcessUses = plane.replication.OldProcessUses
-	membership := members.New(env)
-	addresses := failover.New(env, n.speaker)
+	membership := members.New(env, cluster, n.syncer, balancer, a.Writer)
+	addresses := failover.New(env, cluster, n.speaker)
 	a.Monitor = monitor.New(monitor.Options{
 		Env:        env,
+		Cluster:    cluster,
+		Syncer:     n.syncer,
+		Balancer:   balancer,
 		Servers:    a.Servers,
 		Members:    membership,
 		Certs:      a.Certs,
 		Failover:   addresses,
 		FirstStart: n.clusterResources.Identity.BootCount == 1,
 	})
-	a.Releases = release.New(env, a.Monitor.RecentCounts)
+	a.Keyvals = keyvals.New(env, cluster, balancer, a.Writer, a.Monitor.RecordEvent)
+	a.Releases = release.New(env, cluster, balancer, a.Writer, a.Monitor.RecentCounts)
 	a.Releases.SetIdleStatus(a.Servers.IdleStatus)
-	purges := purge.NewFeature(env, plane.replication.ApplyPurge)
+	purges := purge.NewFeature(env, cluster, balancer, a.Writer, plane.replication.ApplyPurge)
 	var sharedConfig admin.Feature = rollout.Standalone{}
-	if n.cluster.Config() != nil {
-		a.Rollouts = rollout.NewFeature(env, rolloutHost{n})
+	if cluster.Config() != nil {
+		a.Rollouts = rollout.NewFeature(env, cluster, a.Writer, rolloutHost{n})
+		n.syncer.SharedConfigWaiter = a.Rollouts
 		sharedConfig = a.Rollouts
 	}
 
-	n.audit = audit.NewFeature(env, func(path string) (*os.File, error) { return n.privsep.OpenLog(path) })
+	n.audit = audit.NewFeature(env, a.Writer, func(path string) (*os.File, error) { return n.privsep.OpenLog(path) })
 	n.onStop("cannot close the audit log", n.audit.Close)
-	a.ACME = n.newACMEFeature(env, plane)
+	a.ACME = n.newACMEFeature(a, plane)
 	a.Logins = logins.New(logins.Options{
-		Store:   n.cluster.Store(),
-		Cluster: n.cluster,
+		Store:   cluster.Store(),
+		Cluster: cluster,
 		Primary: logins.NewPrimary(env.Primary),
 		OIDC:    plane.OIDC(),
 		Files:   env.Files,
@@ -113,34 +119,46 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 	return []admin.Feature{
 		addresses,
 		membership,
-		identity.New(env),
-		jointokens.New(env, n.cfg),
+		identity.New(env, cluster.Store(), a.Writer),
+		jointokens.New(env, cluster, a.Writer, n.cfg),
 		a.Servers,
-		&readinessFeature{syncer: n.syncer, nodeName: env.SelfName, gossipMeta: n.cluster.SelfGossipMeta, servers: a.Servers},
-		n.newPlainCookies(env),
-		migration.New(env, n.clusterResources.Identity.LegacyBoot),
+		&readinessFeature{syncer: n.syncer, nodeName: env.SelfName, gossipMeta: cluster.SelfGossipMeta, servers: a.Servers},
+		n.newPlainCookies(balancer),
+		migration.New(env, migration.Options{
+			Cluster:    cluster,
+			Syncer:     n.syncer,
+			Balancer:   balancer,
+			Writer:     a.Writer,
+			LegacyBoot: n.clusterResources.Identity.LegacyBoot,
+		}),
 		&hashDefaultFeature{syncer: n.syncer},
 		a.Keyvals,
 		a.Certs,
 		a.ACME,
 		a.Logins,
 		a.Releases,
-		rolls.New(env, a.Servers.RollAges),
-		outlier.NewFeature(env),
-		sharedload.New(env),
-		portcheck.New(env),
-		localcheck.New(env, n.oldProc != nil),
+		rolls.New(env, rolls.Options{
+			Cluster:     cluster,
+			Balancer:    balancer,
+			Writer:      a.Writer,
+			RecordEvent: a.Monitor.RecordEvent,
+			RollAges:    a.Servers.RollAges,
+		}),
+		outlier.NewFeature(env, cluster, balancer),
+		sharedload.New(env, cluster, balancer),
+		portcheck.New(env, cluster),
+		localcheck.New(env, cluster, n.oldProc != nil),
 		n.newSteering(env, plane),
-		tracing.New(env),
+		tracing.New(env, cluster.Store(), balancer, a.Writer),
 		purges,
 		sharedConfig,
-		tokens.New(env),
+		tokens.New(env, cluster, a.Writer),
 		n.audit,
-		backup.New(env, a.Rollouts, n.audit),
-		n.newDebugFeature(a),
-		lifecycle.New(env, n),
-		handover.New(env, addresses, n.Drain),
-		notify.New(env, a.Monitor.Health),
+		backup.New(env, backup.Options{Cluster: cluster, Balancer: balancer, Writer: a.Writer, Rollouts: a.Rollouts, Audit: n.audit}),
+		n.newDebugFeature(a, plane),
+		lifecycle.New(env, balancer, n),
+		handover.New(env, handover.Options{Cluster: cluster, Syncer: n.syncer, Balancer: balancer, Failover: addresses, Drain: n.Drain}),
+		notify.New(env, cluster, a.Monitor.Health),
 		a.Monitor,
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/store"
@@ -46,17 +47,17 @@ var storedPlainCookies = store.Document[plainCookiesDocument]{Key: "sticky/unenc
 // plainCookiesRetryInterval is the delay between the attempts to store the document.
 const plainCookiesRetryInterval = 200 * time.Millisecond
 
-func (n *Node) newPlainCookies(env *admin.Env) *plainCookies {
+func (n *Node) newPlainCookies(balancer *lb.Balancer) *plainCookies {
 	c := &plainCookies{
-		cluster:     env.Cluster,
-		setAccepted: env.Balancer.SetPlainStickyCookies,
-		setFounded:  env.Balancer.AcceptPlainStickyCookiesFrom,
+		cluster:     n.cluster,
+		setAccepted: balancer.SetPlainStickyCookies,
+		setFounded:  balancer.AcceptPlainStickyCookiesFrom,
 		mayFound:    n.opts.Ingress != nil && n.opts.Ingress.Cluster.Join != "",
 	}
 	if n.oldProcessLackedDataDir && n.cfg.Data != "" {
 		c.uncommitted = plainCookieExpiries(n.cfg)
 	}
-	env.Cluster.AddBeforeServingHook(c.StateLoaded)
+	n.cluster.AddBeforeServingHook(c.StateLoaded)
 	return c
 }
 

@@ -56,5 +56,5 @@ func (h rolloutHost) RecordEvent(rolloutID string, phase rollout.Phase, text str
 	if isWarning {
 		e.Severity = string(admin.Warning)
 	}
-	h.admin.Env.RecordEvent(e)
+	h.admin.Monitor.RecordEvent(e)
 }

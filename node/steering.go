@@ -19,7 +19,7 @@ func (n *Node) newSteering(env *admin.Env, plane *dataPlane) *steering.Service {
 		}
 		return nil, steering.ErrUnsupported
 	}
-	service := steering.New(env, steering.Options{
+	service := steering.New(env, n.cluster, plane.Balancer, steering.Options{
 		Config:          cfg,
 		OpenSteerer:     openSteerer,
 		MarkListener:    n.privsep.MarkListener,

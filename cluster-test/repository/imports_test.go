@@ -11,56 +11,50 @@ import (
 func packageLayers() [][]string {
 	return [][]string{
 		{
-			"docs", "node/internal/devpath", "config/tools/nginxdiff", "lb/outcome", "internal/retry", "internal/sustained",
-			"lb/internal/websocket", "lb/internal/window",
+			"docs", "config/tools/nginxdiff", "internal/retry", "internal/sustained", "lb/internal/websocket", "lb/internal/window", "lb/outcome",
+			"node/internal/devpath",
 		},
 		{
-			"internal/ascii", "internal/fifo", "lb/internal/jsonescape", "node/jsonrename", "internal/task", "internal/testing/testtier",
-			"lb/activity", "node/internal/buildinfo", "node/feature/rolls/rollreport",
-			"internal/hook", "lb/idle", "node/failover/netif", "cmd/internal/resolvconf", "internal/tick", "lb/internal/worklist",
+			"cmd/internal/resolvconf", "internal/ascii", "internal/fifo", "internal/hook", "internal/task", "internal/tick",
+			"lb/activity", "lb/idle", "lb/internal/jsonescape", "lb/internal/worklist",
+			"node/failover/netif", "node/feature/rolls/rollreport", "node/internal/buildinfo", "node/jsonrename",
 		},
 		{"internal/stickymiss", "node/failover/nft"},
-		{"node/failover/arptable", "internal/host", "lb/loadsync", "internal/logredact", "cmd/weir/manual", "node/internal/memo"},
+		{"cmd/weir/manual", "internal/host", "internal/logredact", "lb/loadsync", "node/failover/arptable", "node/internal/memo"},
 		{
-			"internal/confine", "internal/durable", "internal/errno", "lb/internal/hostsfile",
-			"internal/suggest",
-			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
+			"internal/confine", "internal/durable", "internal/errno", "internal/suggest",
+			"lb/epoll", "lb/internal/hostsfile", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{
-			"api/dashboard", "config", "discovery/dnstest", "config/includes",
-			"internal/errorlog", "cmd/weir/roll", "node/process/runas",
+			"api/dashboard", "cmd/weir/roll", "config", "config/includes", "discovery/dnstest", "internal/errorlog",
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
-			"node/capability", "node/process/fdpass", "node/process/pidfile",
+			"node/capability", "node/process/fdpass", "node/process/pidfile", "node/process/runas",
 		},
 		{"node/failover/readiness", "node/failover/steerer"},
 		{
-			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip", "internal/configblocks",
-			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
+			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip", "internal/configblocks", "internal/redact",
+			"lb/cache/store", "lb/datagram", "lb/dryrun", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
 			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
-			"node/failover/bgp", "node/bundle", "node/feature/acme/acmedns", "node/transport", "node/failover/vip",
-			"lb/dryrun", "internal/redact",
+			"node/bundle", "node/failover/bgp", "node/failover/vip", "node/feature/acme/acmedns", "node/internal/stablehash", "node/transport",
 		},
 		{
-			"config/reference/generate", "consensus",
-			"lb/accesslog", "lb/client", "lb/keyval", "config/tools/regexsample",
-			"node/history", "node/process/privsep", "node/store",
+			"config/reference/generate", "config/tools/regexsample", "consensus", "lb/accesslog", "lb/client", "lb/keyval",
+			"node/admin", "node/history", "node/process/privsep", "node/store",
 		},
-		{
-			"lb/request",
-			"node/cluster", "node/statesync/overlay", "node/store/storetest",
-		},
+		{"lb/request", "node/admin/raftwriter", "node/cluster", "node/statesync/overlay", "node/store/storetest"},
 		{
 			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/oidc", "lb/route", "lb/static",
 		},
-		{"config/tools/configlint", "node/ingress/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
+		{"config/tools/configlint", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/ingress/ingressmetrics", "node/setup"},
 		{"config/tools/configdiff", "lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
 		{"node/failover/reach"},
 		{"config/tools/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
-		{"node/admin"},
+		{"node/failover", "node/failover/localcheck", "node/failover/portcheck", "node/ingress/ingresscontroller"},
+		{"node/failover/handover"},
 		{anyFeature},
-		{"node/feature/migration", "node/failover/steering", "node/monitor", "node/preflight"},
+		{"node/failover/steering", "node/monitor", "node/preflight"},
 		{"node/configcheck", "node/feature/notify"},
 		{"api", "node/apiport", "node/control", "node/process/replica"},
 		{"node/process/upgrade"},
@@ -156,6 +150,8 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return "it is only for examples and tests"
 	case strings.HasPrefix(to, "cmd/") && !strings.HasPrefix(dir, "cmd/"):
 		return "only commands may import cmd; move what they share below internal"
+	case (isFeaturePackage(dir) || dir == "node/monitor" || dir == "api") && (to == "node/cluster" || to == "node/statesync"):
+		return `a feature declares the methods that it uses; see "Add a feature" in CONTRIBUTING.md`
 	case from == levels[anyFeature] && levels[to] == from:
 		return ""
 	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):

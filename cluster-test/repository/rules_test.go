@@ -315,8 +315,8 @@ func checkNoDirectSkips(t *testing.T, h repository) {
 func checkASCIICaseFolding(t *testing.T, h repository) {
 	for _, s := range h.files {
 		top, _, _ := strings.Cut(s.dir, "/")
-		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) ||
-			slices.Contains([]string{"internal/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
+		readsOtherText := matchesPackage([]string{"config/tools/...", "lb/internal/hostsfile", "lb/lbtest", "discovery/dnstest"}, s.dir)
+		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) || readsOtherText {
 			continue
 		}
 		for _, line := range slices.Concat(h.calls(s, "strings", "ToLower", "ToUpper", "EqualFold", "TrimSpace", "Fields"),

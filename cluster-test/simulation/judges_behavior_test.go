@@ -39,8 +39,8 @@ var serverFailures = []behavior{
 var healthyBehaviors = []behavior{
 	{name: "404", serve: respondWithStatus(404)},
 	{name: "501 to another method", request: request{method: "PROPFIND"}, serve: respondWithStatus(501)},
-	{name: "client leaves before the header", request: request{patience: time.Millisecond}, serve: awaitDisconnect},
-	{name: "client leaves the body", request: request{patience: 20 * time.Millisecond}, serve: respondThen(awaitDisconnect)},
+	{name: "client leaves before the header", request: request{timeout: time.Millisecond}, serve: awaitDisconnect},
+	{name: "client leaves the body", request: request{timeout: 20 * time.Millisecond}, serve: respondThen(awaitDisconnect)},
 	{name: "idle event stream", serve: respondThen(awaitDisconnect, "Content-Type", "text/event-stream")},
 	{name: "idle gRPC stream", request: grpcCall, serve: respondThen(awaitDisconnect, "Content-Type", grpcType)},
 	{name: "gRPC NOT_FOUND", request: grpcCall, serve: grpcTrailer("5")},

@@ -146,11 +146,12 @@ func (s *judgedSite) startTraffic(warmUp time.Duration) {
 	sent := 0
 	stop := repeatInBackground(50*time.Millisecond, func() {
 		sent++
-		kind, path := request{}, "/"
+		url := "http://" + s.node.Addr.String()
 		if sent%3 == 0 {
-			kind, path = s.request, "/custom"
+			requests.Go(func() { s.request.send(client, url+"/custom") })
+		} else {
+			requests.Go(func() { request{}.send(client, url) })
 		}
-		requests.Go(func() { kind.send(client, "http://"+s.node.Addr.String()+path) })
 	})
 	s.stopTraffic = func() {
 		stop()
@@ -259,16 +260,16 @@ type request struct {
 	method      string
 	isGRPC      bool
 	grpcTimeout string
-	patience    time.Duration // if not 0, the client disconnects after that time
+	timeout     time.Duration // if not 0, the client disconnects after that time
 }
 
 var grpcCall = request{method: http.MethodPost, isGRPC: true}
 
 func (r request) send(client *http.Client, url string) {
 	ctx := context.Background()
-	if r.patience > 0 {
+	if r.timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, r.patience)
+		ctx, cancel = context.WithTimeout(ctx, r.timeout)
 		defer cancel()
 	}
 	req, _ := http.NewRequestWithContext(ctx, r.method, url, nil) // the method and the URL are valid

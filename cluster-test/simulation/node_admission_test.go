@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/internal/testing/testtier"
-	"github.com/weir-lb/weir/node/statesync"
+	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -92,7 +92,7 @@ func TestClusterAllowList(t *testing.T) {
 		c.Start(upstreamOfNewBackend(c, "one"))
 		addAppServer(c, allowed[0], c.AddBackend("two").Addr)
 
-		caller, err := callWithoutJoining(c, allowed[0], statesync.RPCPing)
+		caller, err := callWithoutJoining(c, allowed[0], cluster.RPCPing)
 		if err == nil {
 			c.T.Error("the call succeeded, want an error")
 		}

@@ -12,10 +12,12 @@
 //	request.go   parameters and bodies; response.go writes the result, and stream.go server-sent events
 //	errors.go    Error, its codes and their HTTP statuses
 //	openapi.go   the OpenAPI document of the table
-//	env.go       Env, which gives features the cluster and the balancer
-//	write.go     catches up, proposes a change, and explains a missing quorum
+//	env.go       Env, which gives features the log, the host, the nodes and RPC
+//	write.go     the options and the result of a write; package raftwriter commits it
 //	nodes.go     the nodes of the cluster; query.go queries all of them, and forward.go the HTTP API of one
 //	problem.go   health problems
+//
+// It knows neither the cluster, nor the balancer, nor Raft, so that a feature compiles only what it uses.
 //
 // # Names
 //

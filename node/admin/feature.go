@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/history"
-	"github.com/weir-lb/weir/node/store"
 )
 
 // Feature is a part of the control plane. Package node lists the features of a node.
@@ -51,12 +49,6 @@ type ConfigListener interface {
 	ConfigChanged(cfg *config.Config)
 }
 
-// RestoreAdjuster is a Feature whose documents are not restored exactly as a backup has them.
-type RestoreAdjuster interface {
-	// AdjustRestore edits the plan, after the features that precede it in Env.Features. It may be called several times for one restore.
-	AdjustRestore(plan *store.Import) (warnings []string, err error)
-}
-
 // RecoveryWarner is a Feature for which a lost change is a risk that the operator must check after a recovery.
 type RecoveryWarner interface {
 	// RecoveryWarning returns what to check, or "".
@@ -67,12 +59,6 @@ type RecoveryWarner interface {
 // so only the queried node does.
 type NoticeSource interface {
 	ReplicatedNotices() []Problem
-}
-
-// EventSource is a Feature with events that follow from the replicated state, and are therefore not in Env.History.
-type EventSource interface {
-	// ReplicatedEvents returns at least the newest limit events.
-	ReplicatedEvents(limit int) []history.Event
 }
 
 // UpdateSource is a Feature that contributes to the stream of server-sent events.

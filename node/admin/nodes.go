@@ -6,10 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/consensus"
-	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
 )
 
 // Node is a node of the cluster, as the reporting node sees it.
@@ -140,98 +137,12 @@ func (env *Env) ServingNodes() []Node {
 	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return n.Witness })
 }
 
-// AllNodes returns the nodes recorded in the replicated state, plus those that only gossip knows so far, sorted by name. It
-// contacts none of them. A standalone node returns only itself.
-func (env *Env) AllNodes() []Node {
-	raftStatus := env.Raft().Status()
-	self := string(env.Cluster.SelfID())
-	if conf := env.Cluster.Config(); conf == nil || env.Raft().Removed() {
-		standalone := Node{NodeName: NodeName{ID: self}, Role: RoleNone, Alive: true, Ready: true, Applied: raftStatus.Applied, Self: true}
-		standalone.Capabilities = env.Cluster.SelfCapabilities()
-		if conf != nil {
-			standalone.Name = conf.Node
-			standalone.Addr = conf.Listen.String()
-		}
-		return []Node{standalone}
-	}
-	known := map[string]*Node{}
-	nodeFor := func(id string) *Node {
-		if known[id] == nil {
-			known[id] = &Node{NodeName: NodeName{ID: id}, Role: raftRole(&raftStatus, state.NodeID(id)), Self: id == self}
-			if raftStatus.StopReason != "" && len(raftStatus.Voters) == 0 {
-				known[id].Role = RoleUnknown
-			}
-		}
-		return known[id]
-	}
-	env.Cluster.State().EachNode(func(id state.NodeID, n state.Node) {
-		if !n.Removed {
-			m := nodeFor(string(id))
-			m.Name = n.Name
-			m.Boot = n.Boot
-		}
-	})
-	for _, g := range env.Cluster.Members() {
-		if !g.Alive && known[g.ID] == nil && raftRole(&raftStatus, state.NodeID(g.ID)) == RoleNone {
-			continue // it stopped before it joined Raft, so it is not a member and cannot be removed
-		}
-		m := nodeFor(g.ID)
-		m.Name = g.Name
-		m.Addr = g.Addr
-		m.Alive = g.Alive
-		m.Since = g.AliveChangedAt
-		m.Applied = g.AppliedIndex
-		m.Boot = g.Boot
-		m.Ready = g.Ready
-		m.Draining = g.Draining
-		m.Capabilities = env.Cluster.MemberCapabilities(g)
-		m.Stopped = !g.Alive && g.KeepsServing // during an upgrade; Departure knows of a shutdown
-		if g.Alive && !g.Ready {
-			m.NotReadyReason = capability.Faults(g.Faults).Reason()
-		}
-		if g.Alive {
-			m.VirtualIPs = cluster.HeldVIPs(&g.NodeMeta)
-		}
-	}
-	own := nodeFor(self)
-	own.Name = env.Cluster.Config().Node
-	own.Addr = env.Cluster.Config().Listen.String()
-	own.Alive = true
-	own.Capabilities = env.Cluster.SelfCapabilities()
-	own.Applied = raftStatus.Applied
-	var list []Node
-	for _, m := range known {
-		if d := env.Cluster.Departure(state.NodeID(m.ID)); !m.Alive && (d.Stopped || d.Replaced) {
-			m.Stopped = d.Stopped
-			m.Replaced = d.Replaced
-			m.Since = d.Time
-		}
-		m.Witness = env.Cluster.IsWitnessNode(m.ID)
-		list = append(list, *m)
-	}
-	slices.SortFunc(list, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
-	return list
-}
-
-// raftRole returns a node's role in Raft.
-func raftRole(s *consensus.Status, id state.NodeID) string {
-	switch {
-	case id == s.Leader:
-		return RoleLeader
-	case slices.Contains(s.Voters, id):
-		return RoleVoter
-	case slices.Contains(s.NonVoters, id):
-		return RoleNonVoter
-	}
-	return RoleNone
-}
-
 // AliveNodes returns the nodes that gossip reports as alive, including this one.
 func (env *Env) AliveNodes() []Node {
 	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return !n.Alive })
 }
 
-// Neighbors returns the nodes of cluster.Cluster.Neighbors.
+// Neighbors returns the nodes of Cluster.Neighbors.
 func (env *Env) Neighbors() []Node {
 	ids := env.Cluster.Neighbors()
 	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return !slices.Contains(ids, n.ID) })
@@ -277,9 +188,9 @@ func (env *Env) SelectNodes(node string) ([]Node, error) {
 }
 
 // NodeNames returns the names of nodes, sorted.
-func (env *Env) NodeNames(ids []state.NodeID) (list []NodeName) {
+func NodeNames[ID ~string](ids []ID, nameOf func(id string) string) (list []NodeName) {
 	for _, id := range ids {
-		list = append(list, NodeName{ID: string(id), Name: env.Cluster.NodeName(string(id))})
+		list = append(list, NodeName{ID: string(id), Name: nameOf(string(id))})
 	}
 	slices.SortFunc(list, func(a, b NodeName) int { return cmp.Compare(a.String(), b.String()) })
 	return list

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/jsonrename"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -37,7 +36,7 @@ const (
 
 // Query asks nodes for their part of a cluster-wide view. Request and Response are node-to-node formats.
 type Query[Request, Response any] struct {
-	// Timeout limits All. It is cluster.RPCTimeout by default.
+	// Timeout limits All. It is transport.RPCTimeout by default.
 	Timeout time.Duration
 
 	local  func(Request) Response
@@ -60,7 +59,7 @@ func NewQuery[Request, Response any](env *Env, method string, local func(Request
 		}
 		return env.CallNode(ctx, n, method, body, into)
 	}
-	return &Query[Request, Response]{Timeout: cluster.RPCTimeout, local: local, remote: remote}
+	return &Query[Request, Response]{Timeout: transport.RPCTimeout, local: local, remote: remote}
 }
 
 // Node queries one node, which may be this one. The caller sets the timeout.
@@ -83,7 +82,7 @@ func Collect[T any](ctx context.Context, nodes []Node, timeout time.Duration, qu
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.DisplayName(), b.DisplayName()) })
 	var results []T
 	coverage := Coverage{Nodes: []string{}, Missing: []MissingNode{}}
-	for i, response := range cluster.QueryAllWithin(ctx, timeout, nodes, query) {
+	for i, response := range transport.QueryAllWithin(ctx, timeout, nodes, query) {
 		name := nodes[i].DisplayName()
 		switch {
 		case response.Err == nil:
@@ -104,7 +103,7 @@ func (env *Env) CallNode(ctx context.Context, m Node, method string, body []byte
 	handlerErr, isHandlerErr := errors.AsType[*transport.HandlerError](err)
 	switch {
 	case err == nil:
-		err = cluster.DecodeResponse(response, into)
+		err = transport.DecodeResponse(response, into)
 	case transport.IsUnsupported(err):
 		return Errorf(NodeVersionsTooOld, "node %q runs an older version of weir that does not support this request", m)
 	case isHandlerErr:

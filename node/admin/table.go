@@ -12,7 +12,7 @@ import (
 // Version is the version of the API that a Table serves.
 const Version = "2"
 
-// State is what a Table needs from the replicated state. *Env implements it.
+// State is what a Table needs from the replicated state. raftwriter.Writer implements it.
 type State interface {
 	AppliedIndex() uint64
 	CatchUp(ctx context.Context) error

@@ -6,32 +6,22 @@ import (
 	"github.com/weir-lb/weir/node/capability"
 )
 
-// VersionState says how a node's configuration relates to the cluster's shared configuration.
-type VersionState int
-
-// Values of VersionState.
-const (
-	VersionCommitted VersionState = iota // the node runs the current version, or uses no shared configuration
-	VersionChanging                      // the node is starting, is activating a version, or runs one that may be rolled back
-	VersionMissing                       // the node cannot load the version that is assigned to it, or is a witness
-)
-
-// SetVersionSource sets the function that reports this node's VersionState, unless it is a witness. It must be called before Open.
-func (c *Cluster) SetVersionSource(versionState func() VersionState) {
+// SetVersionSource sets the function that reports this node's version state, unless it is a witness. It must be called before Open.
+func (c *Cluster) SetVersionSource(versionState func() capability.VersionState) {
 	c.versionState = versionState
 	if c.IsWitness() {
-		c.versionState = func() VersionState { return VersionMissing }
+		c.versionState = func() capability.VersionState { return capability.VersionMissing }
 	}
 }
 
 // RunsCommittedConfig reports whether this node's configuration is the one that the cluster has agreed on. Only then does the
 // absence of an upstream, a zone or a host name mean that it was deleted.
 func (c *Cluster) RunsCommittedConfig() bool {
-	return c.versionState() == VersionCommitted && c.SelfCapabilities().Has(capability.Current)
+	return c.versionState() == capability.VersionCommitted && c.SelfCapabilities().Has(capability.Current)
 }
 
-// IsChangingVersion reports whether this node's VersionState is VersionChanging.
-func (c *Cluster) IsChangingVersion() bool { return c.versionState() == VersionChanging }
+// IsChangingVersion reports whether this node's version state is capability.VersionChanging.
+func (c *Cluster) IsChangingVersion() bool { return c.versionState() == capability.VersionChanging }
 
 // LacksCurrentVersion reports whether this node runs a fallback instead of the shared configuration: it cannot load the current
 // version, or has yet to join the cluster that has it.
@@ -62,7 +52,7 @@ func (c *Cluster) localImpairments() (lacks capability.Set) {
 	if !raft.FollowsLog() {
 		lacks |= capability.FollowsLog
 	}
-	if c.versionState() == VersionMissing || (c.startupResources.hasSharedConfig && c.isRejoining()) {
+	if c.versionState() == capability.VersionMissing || (c.startupResources.hasSharedConfig && c.isRejoining()) {
 		lacks |= capability.RunsCurrentVersion
 	}
 	return lacks

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/internal/memo"
@@ -62,7 +63,7 @@ type Cluster struct {
 	newCallers         memo.Value[int]
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
-	versionState       func() VersionState
+	versionState       func() capability.VersionState
 	hasOtherSites      func() bool
 	replica            Replica // nil unless the node is an Ingress controller
 	stopHooks          []stopHook
@@ -153,15 +154,16 @@ func New(o Options) *Cluster {
 		metaChanged:      make(chan struct{}, 1),
 		factsChanged:     make(chan struct{}, 1),
 	}
-	c.SetVersionSource(func() VersionState { return VersionCommitted })
+	c.SetVersionSource(func() capability.VersionState { return capability.VersionCommitted })
 	c.readiness = readiness.NewOwner(c.onDecision, c.logf)
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
-	c.store.RunsCurrentVersion = func() bool { return c.versionState() != VersionMissing }
+	c.store.RunsCurrentVersion = func() bool { return c.versionState() != capability.VersionMissing }
 	c.files = &durable.Dir{Host: c.startupResources.host, Path: c.DataDir(), Tasks: o.Tasks}
 	c.recentRPCContacts.byNodeID = map[string]nodeContact{}
 	c.Handle(RPCConsensus, c.handleConsensus)
 	c.Handle(RPCNodeNames, c.handleNodeNames)
 	c.Handle(RPCSharedConfigBlock, c.handleSharedConfigBlock)
+	c.HandleMembersOnly(RPCPing, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	c.HandleMembersOnly(rpcRaftStatus, c.handleRaftStatus)
 	c.HandleJSON(rpcRoster, func(context.Context, string) (any, error) { return c.currentMembership().Roster, nil })
 	c.HandleJSON(rpcChangeHistory, func(context.Context, string) (any, error) { return c.Raft().History(), nil })

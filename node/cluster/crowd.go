@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // When many nodes start together, the leader registers them first, and they enter gossip afterwards. Each node that enters gossip or
@@ -38,7 +39,7 @@ const (
 )
 
 // IsAdmittingCrowd reports whether many new nodes are waiting to be admitted.
-func (c *Cluster) IsAdmittingCrowd() bool { return c.Raft().NumJoining() > MaxFullMeshPeers }
+func (c *Cluster) IsAdmittingCrowd() bool { return c.Raft().NumJoining() > transport.MaxFullMeshPeers }
 
 // numNewCallers returns a recent result of countNewCallers. It is part of every response about Raft.
 func (c *Cluster) numNewCallers() int { return c.newCallers.Get(seedPollInterval, c.countNewCallers) }

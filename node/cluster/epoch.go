@@ -1,6 +1,9 @@
 package cluster
 
-import "github.com/weir-lb/weir/consensus/state"
+import (
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/capability"
+)
 
 // checkEpoch returns an error if a forced recovery forbids exchanging replicated state with node id.
 func (c *Cluster) checkEpoch(id string) error {
@@ -29,7 +32,7 @@ func (c *Cluster) isRejoining() bool {
 	if missed <= c.rejoinedEpoch.Load() {
 		return false
 	}
-	if !raft.FollowsLog() || c.versionState() != VersionCommitted {
+	if !raft.FollowsLog() || c.versionState() != capability.VersionCommitted {
 		return true
 	}
 	c.rejoinedEpoch.Store(missed)

@@ -276,3 +276,9 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 		return slices.AppendSeq(list, maps.Values(c.expectedGossipAddrs()))
 	})
 }
+
+// IsShortOfCPU reports whether this node of a cluster gets so little CPU time that it must not hold a timeout against another one.
+func (c *Cluster) IsShortOfCPU() bool {
+	g := c.Gossip()
+	return g != nil && g.IsShortOfCPU()
+}

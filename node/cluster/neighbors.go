@@ -1,27 +1,23 @@
 package cluster
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // One node may call all others, as for a command. What every node does must involve only a few others, or the cluster's work and its
 // connections would grow with the square of its size.
 
-const (
-	// MaxFullMeshPeers is the largest number of other nodes that every node may call.
-	MaxFullMeshPeers = 8
-	// neighborCount is the number of members among the Neighbors in a larger cluster.
-	neighborCount = 2
-)
+// neighborCount is the number of members among the Neighbors in a cluster with more than transport.MaxFullMeshPeers others.
+const neighborCount = 2
 
 // IsFullMesh reports whether the cluster is so small that every node may call all others.
-func (c *Cluster) IsFullMesh() bool { return c.NumAliveNodes()-1 <= MaxFullMeshPeers }
+func (c *Cluster) IsFullMesh() bool { return c.NumAliveNodes()-1 <= transport.MaxFullMeshPeers }
 
 // IsConverging reports whether this node of a large cluster is still finding the others. Work that can wait should do so.
 func (c *Cluster) IsConverging() bool {
@@ -47,25 +43,17 @@ func (c *Cluster) Neighbors() []string {
 // selectNeighbors returns the nodes that follow self in the order of IDs, until neighborCount of them are sound. Every node is thus
 // the neighbor of at least neighborCount others.
 func selectNeighbors(self string, others []string, isSound func(id string) bool) []string {
-	if len(others) <= MaxFullMeshPeers {
+	if len(others) <= transport.MaxFullMeshPeers {
 		return others
 	}
-	slices.SortFunc(others, func(a, b string) int { return CompareAfter(self, a, b) })
+	slices.SortFunc(others, func(a, b string) int { return transport.CompareAfter(self, a, b) })
 	count := 0
-	for sound := 0; sound < neighborCount && count < MaxFullMeshPeers; count++ {
+	for sound := 0; sound < neighborCount && count < transport.MaxFullMeshPeers; count++ {
 		if isSound(others[count]) {
 			sound++
 		}
 	}
 	return others[:count]
-}
-
-// CompareAfter orders IDs as on a ring that begins after self.
-func CompareAfter(self, a, b string) int {
-	if (a > self) != (b > self) {
-		return cmp.Compare(b, a)
-	}
-	return cmp.Compare(a, b)
 }
 
 // LinkAddrs returns the node-to-node TCP addresses at which other nodes may be found, the most promising first. It takes them from each
@@ -80,7 +68,7 @@ func (c *Cluster) LinkAddrs() []string {
 			joins = append(joins, config.NodeTCPAddr(at).String())
 		}
 	}
-	if c.NumKnownNodes() > MaxFullMeshPeers+1 { // all nodes have the same seeds, so spare them
+	if c.NumKnownNodes() > transport.MaxFullMeshPeers+1 { // all nodes have the same seeds, so spare them
 		return interleave(slices.Concat(interleave(c.gossipLinkAddrs(), c.nodeTableAddrs()), joins))
 	}
 	return interleave(found, c.gossipLinkAddrs(), joins, c.nodeTableAddrs())
@@ -100,7 +88,7 @@ func (c *Cluster) gossipLinkAddrs() (addrs []string) {
 			others = append(others, m)
 		}
 	}
-	slices.SortFunc(followers, func(a, b gossip.Member) int { return CompareAfter(self, a.ID, b.ID) })
+	slices.SortFunc(followers, func(a, b gossip.Member) int { return transport.CompareAfter(self, a.ID, b.ID) })
 	for _, m := range append(followers, others...) {
 		addrs = append(addrs, m.Link)
 	}
@@ -118,7 +106,7 @@ func (c *Cluster) nodeTableAddrs() []string {
 			addrByID[string(id)] = n.Addr
 		}
 	})
-	slices.SortFunc(ids, func(a, b string) int { return CompareAfter(self, a, b) })
+	slices.SortFunc(ids, func(a, b string) int { return transport.CompareAfter(self, a, b) })
 	addrs := make([]string, len(ids))
 	for i, id := range ids {
 		addrs[i] = addrByID[id]

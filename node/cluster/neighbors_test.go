@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/weir-lb/weir/node/transport"
 )
 
 func TestEveryNodeHasNeighborsWatchingIt(t *testing.T) {
@@ -13,10 +15,10 @@ func TestEveryNodeHasNeighborsWatchingIt(t *testing.T) {
 		isSound            func(id string) bool
 		minCount, maxCount int
 	}{
-		{MaxFullMeshPeers + 1, func(string) bool { return true }, MaxFullMeshPeers, MaxFullMeshPeers},
+		{transport.MaxFullMeshPeers + 1, func(string) bool { return true }, transport.MaxFullMeshPeers, transport.MaxFullMeshPeers},
 		{100, func(string) bool { return true }, neighborCount, neighborCount},
 		{100, func(id string) bool { return id[2]%2 == 0 }, neighborCount, 2 * neighborCount},
-		{100, func(string) bool { return false }, MaxFullMeshPeers, MaxFullMeshPeers},
+		{100, func(string) bool { return false }, transport.MaxFullMeshPeers, transport.MaxFullMeshPeers},
 	} {
 		var ids []string
 		for i := range tt.size {

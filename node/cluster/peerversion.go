@@ -23,7 +23,7 @@ func (c *Cluster) IsTooOld(ctx context.Context, addr, version string) bool {
 		return buildinfo.IsTooOld(version)
 	}
 	// COMPAT(0.3.0): only a call tells it from the releases before it.
-	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.RPCTimeout)
 	defer cancel()
 	_, err := c.Link().Call(ctx, addr, RPCHashMapping, nil)
 	return transport.IsUnknownMethod(err)

@@ -123,7 +123,7 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 // of CPU time.
 func isSlowResponse(err error) bool { return hasTimedOut(err) && !transport.IsDialError(err) }
 
-// hasTimedOut reports whether QueryAllWithin has ended a call.
+// hasTimedOut reports whether transport.QueryAllWithin has ended a call.
 func hasTimedOut(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // recordKindMembership is the kind of the gossip records with the keys below.
@@ -153,7 +154,7 @@ func (s *membershipSync) mergeOthers(ctx context.Context, r roster, leader state
 	}
 	for i, response := range c.callEach(ctx, changed, rpcRoster) {
 		var other roster
-		if response.Err == nil && DecodeResponse(response.Value, &other) == nil {
+		if response.Err == nil && transport.DecodeResponse(response.Value, &other) == nil {
 			r.merge(other)
 			s.mergedTags[changed[i]] = tags[i]
 		}

@@ -1,32 +1,28 @@
 package cluster
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/retry"
-	"github.com/weir-lb/weir/node/jsonrename"
 	"github.com/weir-lb/weir/node/transport"
 )
 
 // RPCConsensus is the RPC that carries a request of package consensus.
 const RPCConsensus = "agree"
 
+// RPCPing is the RPC method that tests whether a node responds. Its request and response are empty.
+const RPCPing = "config"
+
 // Other RPC methods that this package serves.
 const (
 	rpcRaftStatus    = "follow" // returns a raftStatusResponse
 	rpcChangeHistory = "past"   // returns []consensus.HistoryEntry
 )
-
-// RPCTimeout is how long a node may take to respond to a status RPC.
-const RPCTimeout = 500 * time.Millisecond
 
 // ErrNotMember is the response to a caller that has the cluster secret but is not in the node table.
 var ErrNotMember = errors.New("the calling node has not joined the cluster")
@@ -44,27 +40,19 @@ func (c *Cluster) HandleMembersOnly(method string, h func(ctx context.Context, b
 		if err := c.checkEpoch(from.ID); err != nil {
 			return nil, err
 		}
-		return h(context.WithValue(ctx, callerIDKey{}, from.ID), body)
+		return h(transport.WithCallerID(ctx, from.ID), body)
 	})
 }
 
-type callerIDKey struct{}
-
-// CallerID returns the ID of the calling node, given the context of a handler registered with HandleMembersOnly or HandleJSON.
-func CallerID(ctx context.Context) string {
-	id, _ := ctx.Value(callerIDKey{}).(string)
-	return id
-}
-
 // HandleJSON is like HandleMembersOnly, but encodes the handler's result as JSON. The calling node decodes it with
-// DecodeResponse.
+// transport.DecodeResponse.
 func (c *Cluster) HandleJSON(method string, h func(ctx context.Context, body string) (any, error)) {
 	c.HandleMembersOnly(method, func(ctx context.Context, body []byte) ([]byte, error) {
 		response, err := h(ctx, string(body))
 		if err != nil {
 			return nil, err
 		}
-		return encodeResponse(response)
+		return transport.EncodeResponse(response)
 	})
 }
 
@@ -102,54 +90,23 @@ func (c *Cluster) Call(ctx context.Context, id, method string, body []byte) ([]b
 	return c.Link().Call(ctx, addr, method, body)
 }
 
-// callEach is QueryAllWithin RPCTimeout for an RPC without a request.
-func (c *Cluster) callEach(ctx context.Context, ids []string, method string) []Response[[]byte] {
-	return QueryAllWithin(ctx, RPCTimeout, ids, func(ctx context.Context, id string) ([]byte, error) { return c.Call(ctx, id, method, nil) })
+// Ping tests whether a live node responds.
+func (c *Cluster) Ping(ctx context.Context, id string) error {
+	_, err := c.Call(ctx, id, RPCPing, nil)
+	return err
 }
 
-// minCompressBytes is the size from which responses are compressed. With thousands of servers they would otherwise
-// exceed the RPC size limit.
-const minCompressBytes = 256 << 10
-
-// encodeResponse encodes a response as JSON, gzipped if it is large.
-func encodeResponse(response any) ([]byte, error) {
-	text, err := jsonrename.Wire.Marshal(response)
-	if err != nil || len(text) < minCompressBytes {
-		return text, err
-	}
-	var compressed bytes.Buffer
-	w, err := gzip.NewWriterLevel(&compressed, gzip.BestSpeed)
-	if err == nil {
-		_, err = w.Write(text)
-	}
-	if err == nil {
-		err = w.Close()
-	}
-	return compressed.Bytes(), err
-}
-
-const maxDecompressedSize = 64 << 20
-
-// DecodeResponse decodes the response of a handler that was registered with HandleJSON.
-func DecodeResponse(text []byte, into any) error {
-	if bytes.HasPrefix(text, []byte{0x1f, 0x8b}) { // gzip magic number
-		r, err := gzip.NewReader(bytes.NewReader(text))
-		if err != nil {
-			return err
-		}
-		text, err = io.ReadAll(io.LimitReader(r, maxDecompressedSize))
-		if err != nil {
-			return err
-		}
-	}
-	return jsonrename.Wire.Unmarshal(text, into)
+// callEach is transport.QueryAllWithin for an RPC without a request.
+func (c *Cluster) callEach(ctx context.Context, ids []string, method string) []transport.Response[[]byte] {
+	call := func(ctx context.Context, id string) ([]byte, error) { return c.Call(ctx, id, method, nil) }
+	return transport.QueryAllWithin(ctx, transport.RPCTimeout, ids, call)
 }
 
 // FetchChangeHistory fetches the change history from this node's neighbors and reports whether any responded.
 func (c *Cluster) FetchChangeHistory() (fetched bool) {
 	for _, response := range c.callEach(c.Context(), c.Neighbors(), rpcChangeHistory) {
 		var list []state.HistoryEntry
-		if response.Err == nil && DecodeResponse(response.Value, &list) == nil {
+		if response.Err == nil && transport.DecodeResponse(response.Value, &list) == nil {
 			c.Raft().MergeHistory(list)
 			fetched = true
 		}

@@ -185,20 +185,10 @@ func vipNode(id string, m *gossip.NodeMeta, alive bool) vip.Node {
 	return n
 }
 
-// HeldVIPs returns the virtual IPs that a node claims to hold.
-func HeldVIPs(m *gossip.NodeMeta) (list []string) {
-	for _, c := range vip.DecodeClaims(m.Addresses) {
-		if c.Held && !c.IsNodeOwnAddr {
-			list = append(list, c.Addr.String())
-		}
-	}
-	return list
-}
-
 // HeldVIPs returns the virtual IPs that this node holds.
 func (c *Cluster) HeldVIPs() []string {
 	if meta := c.selfMeta.Load(); meta != nil {
-		return HeldVIPs(meta)
+		return vip.HeldVIPs(meta.Addresses)
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. speaker is nil without a bgp block.
-func New(env *admin.Env, speaker *bgp.Speaker) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, speaker: speaker}
+func New(env *admin.Env, cluster clusterAPI, speaker *bgp.Speaker) *Service {
+	svc := &Service{env: env, cluster: cluster, speaker: speaker}
 	svc.bgpQuery = admin.NewQuery(env, "bgp-sessions", func(admin.None) []bgp.SessionStatus { return speaker.Status() })
 	return svc
 }

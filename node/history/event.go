@@ -166,3 +166,9 @@ func MergeEvents(list []Event) []Event {
 	slices.Reverse(merged)
 	return merged
 }
+
+// EventSource is a feature with events that follow from the replicated state, and are therefore not in a History.
+type EventSource interface {
+	// ReplicatedEvents returns at least the newest limit events.
+	ReplicatedEvents(limit int) []Event
+}

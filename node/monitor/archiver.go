@@ -28,6 +28,7 @@ const (
 type archiver struct {
 	env        *admin.Env
 	cluster    clusterAPI
+	history    *history.History
 	archive    *history.Archive
 	firstStart bool
 
@@ -49,9 +50,9 @@ func (a *archiver) update() {
 	}
 	origin := history.Origin{ID: string(a.cluster.SelfID()), Name: a.env.SelfName()}
 	if a.firstStart {
-		origin.FirstStart = a.env.History.Recorded().Start
+		origin.FirstStart = a.history.Recorded().Start
 	}
-	x := a.env.History.Excerpt(origin, a.archivedUntil)
+	x := a.history.Excerpt(origin, a.archivedUntil)
 	if len(x.Recorded) == 0 {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -62,7 +62,7 @@ func (svc *Service) handleCopies() {
 		if err := json.Unmarshal([]byte(body), &x); err != nil {
 			return nil, err
 		}
-		if x.Origin.ID != cluster.CallerID(ctx) {
+		if x.Origin.ID != transport.CallerID(ctx) {
 			return nil, errors.New("the statistics are not those of the calling node")
 		}
 		svc.archive.Merge(x)
@@ -116,7 +116,7 @@ func (c *copier) update(ctx context.Context, nodes []admin.Node) {
 	}
 	c.holders = current
 	holders := c.selectHolders(nodes)
-	for i, response := range cluster.QueryAll(holders, func(n admin.Node) (holderState, error) { return c.copyTo(ctx, n) }) {
+	for i, response := range transport.QueryAll(holders, func(n admin.Node) (holderState, error) { return c.copyTo(ctx, n) }) {
 		state := response.Value
 		state.boot = holders[i].Boot
 		if response.Err != nil {
@@ -132,7 +132,7 @@ func (c *copier) selectHolders(nodes []admin.Node) []admin.Node {
 	ring := slices.DeleteFunc(slices.Clone(nodes), func(n admin.Node) bool { return n.Self || !n.Capabilities.Has(capability.Member) })
 	byFailure := func(a, b admin.Node) int { return c.holders[a.ID].failedAt.Compare(c.holders[b.ID].failedAt) }
 	slices.SortFunc(ring, func(a, b admin.Node) int {
-		return cmp.Or(byFailure(a, b), cluster.CompareAfter(c.selfID, a.ID, b.ID))
+		return cmp.Or(byFailure(a, b), transport.CompareAfter(c.selfID, a.ID, b.ID))
 	})
 	ring = ring[:min(len(ring), maxCopyCandidates)]
 	slices.SortStableFunc(ring, func(a, b admin.Node) int {

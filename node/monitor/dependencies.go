@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/lb"
@@ -26,8 +27,8 @@ type clusterAPI interface {
 	FailureTolerance() int
 	GossipStats() gossip.Stats
 	HandleJSON(method string, h func(ctx context.Context, body string) (any, error))
-	IsAdmittingCrowd() bool
 	HasOpenedPorts() bool
+	IsAdmittingCrowd() bool
 	IsConverging() bool
 	IsFullMesh() bool
 	IsShortOfCPU() bool
@@ -37,6 +38,7 @@ type clusterAPI interface {
 	NodeProblems(ids []string) map[string]string
 	NumAliveNodes() int
 	PairRecoveryAdvice() string
+	Raft() *consensus.Consensus
 	Readiness() *readiness.Owner
 	SelfCapabilities() capability.Set
 	SelfID() state.NodeID

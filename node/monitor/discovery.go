@@ -17,7 +17,7 @@ func (svc *Service) recordDiscoveryChange(c activity.DiscoveryChange) {
 		return
 	}
 	for _, e := range slices.Concat(discoveryEvents(&c, "added", c.Added), discoveryEvents(&c, "removed", c.Removed)) {
-		svc.env.RecordEvent(e)
+		svc.RecordEvent(e)
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Health is the health summary of the whole cluster. The CLI, the API, the dashboard and the metrics all show it.
@@ -39,9 +39,9 @@ type healthReport struct {
 	Build   string `json:"build,omitempty"`
 }
 
-// healthTimeout is how long Health waits for a node's report. That node may itself spend cluster.RPCTimeout querying
+// healthTimeout is how long Health waits for a node's report. That node may itself spend transport.RPCTimeout querying
 // another node.
-const healthTimeout = 3 * cluster.RPCTimeout
+const healthTimeout = 3 * transport.RPCTimeout
 
 // Health returns the cluster's health summary. It merges what every reachable node observes, so every node returns the
 // same summary.

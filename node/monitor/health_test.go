@@ -10,11 +10,11 @@ import (
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -301,7 +301,7 @@ func TestReportsOfTroubledClusterStaySmallAndComplete(t *testing.T) {
 	for _, m := range members {
 		o := nodeHealthSnapshot{status: Status{Node: m.Name, Cluster: &ClusterStatus{Quorum: true}}, members: members}
 		findings := limitFindingsAboutOthers(o.evaluate(), m.Name)
-		if len(findings) != 1+cluster.MaxFullMeshPeers {
+		if len(findings) != 1+transport.MaxFullMeshPeers {
 			t.Fatalf("%s reports %d findings", m.Name, len(findings))
 		}
 		reports = append(reports, healthReport{Findings: findings})

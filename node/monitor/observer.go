@@ -10,9 +10,9 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/history"
 	"github.com/weir-lb/weir/node/internal/buildinfo"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // observer observes this node once a second and for each health query. It records statistics, events and the start time
@@ -56,7 +56,7 @@ func (m *observer) run(ctx context.Context) {
 		// The sample belongs to the second that has just ended. A node that restarts may have recorded its first second before,
 		// and an archive accepts each second only once, so those requests count in the next one.
 		second := time.Now().Truncate(time.Second).Add(-time.Second)
-		if second.Unix() != env.Started.Unix() || env.History.Recorded().Start != 0 {
+		if second.Unix() != env.Started.Unix() || m.svc.history.Recorded().Start != 0 {
 			m.record(second.Add(time.Second / 2))
 		}
 		// Stop observing once a new process has taken over, which cancels the cluster context.
@@ -69,12 +69,11 @@ func (m *observer) run(ctx context.Context) {
 
 // record adds the requests since the previous call to the second that contains at.
 func (m *observer) record(at time.Time) {
-	env := m.svc.env
 	if generation := m.svc.balancer.ProcessStats().Generation; generation != m.recordedGeneration {
-		env.History.ForgetRemovedSeries(m.svc.balancer.HasSeries)
+		m.svc.history.ForgetRemovedSeries(m.svc.balancer.HasSeries)
 		m.recordedGeneration = generation
 	}
-	env.History.Record(at, m.svc.balancer)
+	m.svc.history.Record(at, m.svc.balancer)
 	m.svc.recordServerErrors(at)
 	m.svc.archiver.update()
 }
@@ -101,11 +100,11 @@ func limitFindingsAboutOthers(findings []nodeProblem, self string) []nodeProblem
 				names = append(names, f.Object)
 			}
 		}
-		if len(names) <= cluster.MaxFullMeshPeers {
+		if len(names) <= transport.MaxFullMeshPeers {
 			continue
 		}
-		slices.SortFunc(names, func(a, b string) int { return cluster.CompareAfter(self, a, b) })
-		kept := names[:cluster.MaxFullMeshPeers]
+		slices.SortFunc(names, func(a, b string) int { return transport.CompareAfter(self, a, b) })
+		kept := names[:transport.MaxFullMeshPeers]
 		findings = slices.DeleteFunc(findings, func(f nodeProblem) bool { return isAboutOther(f) && !slices.Contains(kept, f.Object) })
 	}
 	return findings
@@ -116,7 +115,7 @@ func limitFindingsAboutOthers(findings []nodeProblem, self string) []nodeProblem
 func (m *observer) queryOutOfSyncNodes(force bool) map[string]string {
 	m.outOfSyncQueryMu.Lock()
 	defer m.outOfSyncQueryMu.Unlock()
-	interval := max(cluster.RPCTimeout, probeIntervalPerNode*time.Duration(m.svc.cluster.NumAliveNodes()))
+	interval := max(transport.RPCTimeout, probeIntervalPerNode*time.Duration(m.svc.cluster.NumAliveNodes()))
 	if (force || len(m.outOfSyncReasons) > 0) && time.Since(m.lastOutOfSyncQueryAt) > interval {
 		m.outOfSyncReasons = m.svc.cluster.NodeProblems(m.svc.cluster.Neighbors())
 		m.lastOutOfSyncQueryAt = time.Now()
@@ -135,13 +134,13 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
 	o.criticalLocalities = svc.cluster.CriticalLocalities()
-	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
-	o.epochMismatch = svc.env.Raft().EpochMismatch()
-	o.hasLostRaftLog = svc.env.Raft().HasLostOnlyLogWithin(24 * time.Hour) // the notice ends after a day, or with a restart
+	o.diskSpaceWarning = svc.cluster.Raft().DiskSpaceWarning()
+	o.epochMismatch = svc.cluster.Raft().EpochMismatch()
+	o.hasLostRaftLog = svc.cluster.Raft().HasLostOnlyLogWithin(24 * time.Hour) // the notice ends after a day, or with a restart
 	o.lacksVersion = svc.syncer.AwaitsFirstVersion()
 	o.isShortOfCPU = svc.cluster.IsShortOfCPU()
 	o.taskFailures = svc.env.Tasks.Failures()
-	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.balancer)
+	o.errorCounts = svc.history.RecentErrors(o.now, svc.balancer)
 	for i := range o.members {
 		o.members[i].Problem = outOfSync[o.members[i].ID]
 	}
@@ -166,7 +165,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 func (m *observer) recordChanges(o *nodeHealthSnapshot, isSettled bool) (messages []string) {
 	holders := maps.Clone(m.problemTracker.States)
 	for _, e := range m.problemTracker.update(o, o.findings, isSettled) {
-		m.svc.env.RecordEvent(e)
+		m.svc.RecordEvent(e)
 		if previous := holders[e.Kind+e.Object]; previous != "" && isSettled {
 			messages = append(messages, "cluster change: "+e.Text+", in place of node "+previous)
 		}
@@ -185,5 +184,5 @@ func (svc *Service) RecordLifecycleEvent(what string, err error) {
 		e.Severity = string(admin.Warning)
 		e.Text = e.Text + " failed; see the error log"
 	}
-	svc.env.RecordEvent(e)
+	svc.RecordEvent(e)
 }

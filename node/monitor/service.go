@@ -36,6 +36,9 @@ import (
 // Options holds the dependencies of a Service.
 type Options struct {
 	Env      *admin.Env
+	Cluster  clusterAPI
+	Syncer   syncerAPI
+	Balancer balancerAPI
 	Servers  *servers.Service
 	Members  *members.Service
 	Certs    *certs.Service
@@ -54,6 +57,7 @@ type Service struct {
 	opts     Options
 	observer observer
 	hub      updateHub
+	history  history.History // this node's statistics and events of the last 24 hours
 	archive  history.Archive
 	archiver archiver
 	overview memo.Value[Overview]
@@ -62,7 +66,7 @@ type Service struct {
 
 	upstreams         upstreamWatch
 	stalls            stallWatch
-	serverErrors      history.History // apart from Env.History, so that servers and routes do not displace each other
+	serverErrors      history.History // apart from history, so that servers and routes do not displace each other
 	attemptsQuery     *admin.Query[[]serverRef, []comparisons]
 	serverErrorsQuery *admin.Query[history.Query, []history.Series]
 
@@ -81,7 +85,7 @@ type Service struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(o Options) *Service {
 	env := o.Env
-	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer, opts: o}
+	svc := &Service{env: env, cluster: o.Cluster, syncer: o.Syncer, balancer: o.Balancer, opts: o}
 	svc.observer.svc = svc
 	svc.observer.logged = problemLog{}
 	svc.upstreams = upstreamWatch{take: svc.balancer.TakeUpstreamActivity, statesOf: svc.peerStates}
@@ -93,7 +97,7 @@ func New(o Options) *Service {
 	}
 	svc.attemptsQuery = admin.NewQuery(env, "server-attempts", func(list []serverRef) []comparisons { return svc.upstreams.compare(time.Now(), list) })
 	svc.serverErrorsQuery = admin.NewQuery(env, "history-server-errors", svc.localServerErrors)
-	svc.archiver = archiver{env: env, cluster: svc.cluster, archive: &svc.archive, firstStart: o.FirstStart}
+	svc.archiver = archiver{env: env, cluster: svc.cluster, history: &svc.history, archive: &svc.archive, firstStart: o.FirstStart}
 	svc.handleCopies()
 	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
 	svc.healthQuery.Timeout = healthTimeout

@@ -41,7 +41,7 @@ func (svc *Service) probeAllNodes() (outOfSync []string) {
 func (svc *Service) LocalStatus() Status {
 	conf := svc.cluster.Config()
 	s := svc.cluster.State()
-	raftStatus := svc.env.Raft().Status()
+	raftStatus := svc.cluster.Raft().Status()
 	out := Status{
 		ID: string(svc.cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.DataDir(), Applied: raftStatus.Applied,
 		RaftStopped: raftStatus.StopReason, PortsClosed: svc.syncer.PortsClosedReason(), Draining: svc.balancer.Readiness() == lb.Draining,
@@ -57,7 +57,8 @@ func (svc *Service) LocalStatus() Status {
 	out.Cluster = &ClusterStatus{
 		Name: conf.Name, ID: raftStatus.Cluster.ID, Epoch: raftStatus.Cluster.Epoch, Role: string(raftStatus.Role), WaitingFor: raftStatus.WaitingFor,
 		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),
-		Unreachable: svc.env.NodeNames(raftStatus.Unreachable), Outdated: svc.env.NodeNames(s.OutdatedNodes()),
+		Unreachable: admin.NodeNames(raftStatus.Unreachable, svc.cluster.NodeName),
+		Outdated:    admin.NodeNames(s.OutdatedNodes(), svc.cluster.NodeName),
 	}
 	out.Cluster.RecoveryAdvice = svc.cluster.PairRecoveryAdvice()
 	if raftStatus.StopReason == "" {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // SeriesQuery selects time series from the history.
@@ -68,11 +68,11 @@ const (
 )
 
 func (svc *Service) localHistory(q history.Query) []history.Series {
-	return svc.env.History.Series(q, 2*maxSeries)
+	return svc.history.Series(q, 2*maxSeries)
 }
 
 func (svc *Service) localTotals(q history.Query) archivedTotals {
-	return archivedTotals{RunningSince: cmp.Or(svc.env.History.Recorded().Start, time.Now().Unix()), Nodes: svc.archive.Totals(q)}
+	return archivedTotals{RunningSince: cmp.Or(svc.history.Recorded().Start, time.Now().Unix()), Nodes: svc.archive.Totals(q)}
 }
 
 // queryHistory returns the time series of a node that match key, with their latency histograms.
@@ -108,7 +108,7 @@ func (svc *Service) series(ctx context.Context, q SeriesQuery) TimeSeries {
 	w := history.NewWindow(end, q.Range)
 	w.PointLength = (q.Step + w.Step - 1).Truncate(w.Step)
 	members := svc.env.Nodes()
-	reports, coverage := admin.Collect(ctx, members, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (historyReport, error) {
+	reports, coverage := admin.Collect(ctx, members, transport.RPCTimeout, func(ctx context.Context, n admin.Node) (historyReport, error) {
 		return svc.queryReport(ctx, n, w, q.Key)
 	})
 	out := mergeSeries(newTimeline(w, end), historiesByNode(members, reports), q)
@@ -257,7 +257,7 @@ type EventList struct {
 
 func (svc *Service) localEvents(q EventQuery) []history.Event {
 	limit := max(q.Limit, 0)
-	return history.UnionOfEvents(svc.env.History.Events(q.matches, limit), svc.archive.Events(q.matches, limit))
+	return history.UnionOfEvents(svc.history.Events(q.matches, limit), svc.archive.Events(q.matches, limit))
 }
 
 // events returns the matching events of all nodes. A change that several nodes observed appears once.
@@ -265,7 +265,7 @@ func (svc *Service) events(ctx context.Context, q EventQuery) EventList {
 	q.Archived = true
 	lists, coverage := svc.eventsQuery.All(ctx, svc.env.Nodes(), q)
 	list := history.UnionOfEvents(lists...)
-	for _, source := range admin.FeaturesOf[admin.EventSource](svc.env) {
+	for _, source := range admin.FeaturesOf[history.EventSource](svc.env) {
 		for _, e := range source.ReplicatedEvents(q.Limit) {
 			if q.matches(&e) {
 				list = append(list, e)
@@ -279,7 +279,7 @@ func (svc *Service) events(ctx context.Context, q EventQuery) EventList {
 // RecentCounts returns the counts of the series that match key during the last period, summed over all nodes.
 func (svc *Service) RecentCounts(ctx context.Context, key stats.Key, period time.Duration) (sum stats.Counts) {
 	w := history.NewWindow(time.Now().Truncate(time.Second), period)
-	lists, _ := admin.Collect(ctx, svc.env.Nodes(), cluster.RPCTimeout, func(ctx context.Context, n admin.Node) ([]history.Series, error) {
+	lists, _ := admin.Collect(ctx, svc.env.Nodes(), transport.RPCTimeout, func(ctx context.Context, n admin.Node) ([]history.Series, error) {
 		return svc.queryHistory(ctx, n, w, key)
 	})
 	for _, s := range slices.Concat(lists...) {
@@ -288,4 +288,12 @@ func (svc *Service) RecentCounts(ctx context.Context, key stats.Key, period time
 		}
 	}
 	return sum
+}
+
+// RecordEvent adds an event that happens now on this node to the history. Its severity is "info" by default.
+func (svc *Service) RecordEvent(e history.Event) {
+	e.Time = time.Now()
+	e.Severity = cmp.Or(e.Severity, "info")
+	e.Nodes = []string{svc.env.SelfName()}
+	svc.history.AddEvent(e)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // MaxTopListLen is the maximum number of entries in a list of top clients or paths.
@@ -112,7 +112,7 @@ func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsLis
 		return RouteStatsList{}, err
 	}
 	listsIdleRoutes := svc.nodesThatListIdleRoutes(nodes)
-	lists, coverage := admin.Collect(ctx, nodes, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) ([]stats.Sample, error) {
+	lists, coverage := admin.Collect(ctx, nodes, transport.RPCTimeout, func(ctx context.Context, n admin.Node) ([]stats.Sample, error) {
 		query := svc.newSampleQueryFunc(ctx, n)
 		request := sampleRequest{Kind: q.Kind, Histograms: true, Upstreams: true, Idle: q.Idle && listsIdleRoutes(n)}
 		list, err := query(request)
@@ -188,7 +188,7 @@ func (svc *Service) localActivity(r sampleRequest) NodeActivity {
 // activity returns the counters of every node that responds.
 func (svc *Service) activity(ctx context.Context) ClusterActivity {
 	request := sampleRequest{Histograms: true}
-	nodes, coverage := admin.Collect(ctx, svc.env.ServingNodes(), cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (NodeActivity, error) {
+	nodes, coverage := admin.Collect(ctx, svc.env.ServingNodes(), transport.RPCTimeout, func(ctx context.Context, n admin.Node) (NodeActivity, error) {
 		a, err := svc.activityQuery.Node(ctx, n, request)
 		if err == nil {
 			a.Series, err = request.appendRemainingPages(a.Series, svc.newSampleQueryFunc(ctx, n))

@@ -39,7 +39,7 @@ func (svc *Service) SaveHistory(w io.Writer) error {
 	m := &svc.observer
 	m.mu.Lock()
 	saved := savedHistory{
-		History: svc.env.History.Save(),
+		History: svc.history.Save(),
 		Tracker: problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)},
 		NodeID:  string(svc.cluster.SelfID()),
 		Archive: svc.archive.All(),
@@ -59,7 +59,7 @@ func (svc *Service) LoadHistory(r io.Reader) error {
 	if err := gob.NewDecoder(r).Decode(&saved); err != nil {
 		return err
 	}
-	svc.env.History.Load(&saved.History)
+	svc.history.Load(&saved.History)
 	svc.observer.problemTracker = saved.Tracker
 	svc.serverErrors.Load(&saved.ServerErrors)
 	maps.Copy(svc.observer.logged, saved.Logged)

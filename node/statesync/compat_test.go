@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/internal/stablehash"
 )
 
 // All versions must choose the same nodes to resolve a name, and accept each other's entity tags.
@@ -24,9 +25,9 @@ func TestHashesMatchReleasedVersions(t *testing.T) {
 	}
 	query := state.DNSQuery{Upstream: "app", Question: config.Question{Host: "a.example", Service: "http"}}
 	for want, got := range map[uint64]uint64{
-		0x42b32c4361801e18: HashServerLines(cfg.HTTP.Upstreams[0].Servers),
-		0x3f88f1818b1ea775: HashServerLines(discovered),
-		0x76978366ed1926b6: HashServerLines(nil),
+		0x42b32c4361801e18: stablehash.ServerLines(cfg.HTTP.Upstreams[0].Servers),
+		0x3f88f1818b1ea775: stablehash.ServerLines(discovered),
+		0x76978366ed1926b6: stablehash.ServerLines(nil),
 		0x9f3cca82846338f0: queryHash(query),
 	} {
 		if got != want {

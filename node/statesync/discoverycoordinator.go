@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/node/internal/stablehash"
 )
 
 // lookupRole is what a node must do for one DNS name or service of an upstream: resolve it, propose the result to Raft,
@@ -165,7 +166,7 @@ func chooseResolverNodes(hash uint64, groups ...[]string) (first, second string)
 
 // queryHash returns a hash of a DNS query that is the same on all nodes.
 func queryHash(q state.DNSQuery) uint64 {
-	return hashStrings(string(q.Upstream), q.Host, q.Service+q.Discovery.String())
+	return stablehash.Strings(string(q.Upstream), q.Host, q.Service+q.Discovery.String())
 }
 
 // isLeaderless reports whether there has been no leader for leaderlessTimeout.

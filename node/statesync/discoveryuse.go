@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -116,9 +116,9 @@ func (f *Syncer) handleDiscoveryUse(_ context.Context, body []byte) ([]byte, err
 }
 
 // askForUse sends rpcDiscoveryUse to nodes.
-func (f *Syncer) askForUse(ctx context.Context, ids, keys []string) []cluster.Response[useResponse] {
+func (f *Syncer) askForUse(ctx context.Context, ids, keys []string) []transport.Response[useResponse] {
 	body, _ := json.Marshal(useRequest{Keys: keys}) // strings can always be encoded
-	return cluster.QueryAllWithin(ctx, cluster.RPCTimeout, ids, func(ctx context.Context, id string) (response useResponse, err error) {
+	return transport.QueryAllWithin(ctx, transport.RPCTimeout, ids, func(ctx context.Context, id string) (response useResponse, err error) {
 		text, err := f.cluster.Call(ctx, id, rpcDiscoveryUse, body)
 		if err == nil {
 			err = json.Unmarshal(text, &response)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/internal/stablehash"
 )
 
 // configFingerprint holds the hashes that nodes exchange to detect configuration drift.
@@ -21,7 +22,7 @@ type configFingerprint struct {
 func fingerprintOf(cfg *config.Config, cluster *config.Cluster) configFingerprint {
 	f := configFingerprint{Version: config.FingerprintVersion, Fingerprint: cfg.Fingerprint(), Cluster: hashSharedClusterDirectives(cluster)}
 	if cfg.Own != nil { // nodes that use shared_config differ only during a rollout, or in their local files
-		f.Fingerprint = config.Fingerprint{HTTP: hashStrings("shared_config")}
+		f.Fingerprint = config.Fingerprint{HTTP: stablehash.Strings("shared_config")}
 	}
 	return f
 }
@@ -35,25 +36,25 @@ func hashSharedClusterDirectives(c *config.Cluster) map[string]uint64 {
 		if v.Cloud {
 			params = append(params, "cloud")
 		}
-		lines["address "+v.Addr().String()] = hashStrings(params...)
+		lines["address "+v.Addr().String()] = stablehash.Strings(params...)
 	}
 	if c.DNS != nil {
-		lines["dns"] = hashStrings(c.DNS.Zone)
+		lines["dns"] = stablehash.Strings(c.DNS.Zone)
 	}
 	return lines
 }
 
 // combinedHash returns one hash of the http and stream blocks.
 func (f *configFingerprint) combinedHash() uint64 {
-	return hashText(appendValues(nil, f.HTTP, f.Stream, combineHashes(f.Upstreams)))
+	return stablehash.Values(f.HTTP, f.Stream, combineHashes(f.Upstreams))
 }
 
 func combineHashes(hashes map[string]uint64) uint64 {
-	var text []byte
+	var values []any
 	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		text = appendValues(text, name, hashes[name])
+		values = append(values, name, hashes[name])
 	}
-	return hashText(text)
+	return stablehash.Values(values...)
 }
 
 // gossipRecordValue returns the value of this node's recordKindConfigHash record.

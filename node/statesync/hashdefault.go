@@ -65,7 +65,7 @@ func (f *Syncer) compareHashDefaults(peers syncPeers) string {
 	ask := func(ctx context.Context, addr string) ([]byte, error) {
 		return f.cluster.Link().Call(ctx, addr, cluster.RPCHashMapping, nil)
 	}
-	for i, response := range cluster.QueryAllWithin(f.cluster.Context(), 2*cluster.RPCTimeout, addrs, ask) {
+	for i, response := range transport.QueryAllWithin(f.cluster.Context(), 2*transport.RPCTimeout, addrs, ask) {
 		if string(response.Value) != originByName {
 			return movedKeysReason(u, "the node at "+addrs[i])
 		}

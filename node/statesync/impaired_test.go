@@ -15,11 +15,11 @@ import (
 func (s *testCluster) simulateMissingVersion() func(n *testNode, missing bool) {
 	var states sync.Map
 	s.beforeOpen = func(c *cluster.Cluster) {
-		c.SetVersionSource(func() cluster.VersionState {
+		c.SetVersionSource(func() capability.VersionState {
 			if missing, _ := states.Load(c); missing == true {
-				return cluster.VersionMissing
+				return capability.VersionMissing
 			}
-			return cluster.VersionCommitted
+			return capability.VersionCommitted
 		})
 	}
 	return func(n *testNode, missing bool) { states.Store(n.cluster, missing) }

@@ -427,7 +427,7 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 // maxSyncSources returns how many nodes the startup sync asks. Any node has the keys, but sessions are spread over all.
 func (f *Syncer) maxSyncSources() int {
 	const inLargeCluster = 3
-	if f.Balancer.SessionSyncStats().HasSyncedZone || len(f.cluster.LinkAddrs()) <= cluster.MaxFullMeshPeers {
+	if f.Balancer.SessionSyncStats().HasSyncedZone || len(f.cluster.LinkAddrs()) <= transport.MaxFullMeshPeers {
 		return math.MaxInt
 	}
 	return inLargeCluster

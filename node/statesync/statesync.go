@@ -43,9 +43,6 @@ import (
 	"github.com/weir-lb/weir/node/transport"
 )
 
-// RPCPing is the RPC method that tests whether a node responds. Its request and response are empty.
-const RPCPing = "config"
-
 // Syncer connects a balancer to service discovery and to the cluster. It implements lb.ClusterSync and cluster.Observer.
 type Syncer struct {
 	Balancer           *lb.Balancer       // must be set before Attach
@@ -184,7 +181,6 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	})
 	c.HandleMembersOnly(rpcFindStickyKey, f.handleFindStickyKey)
 	c.HandleMembersOnly(rpcDirectiveHashes, f.handleDirectiveHashes)
-	c.HandleMembersOnly(RPCPing, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	c.Handle(rpcOCSPStaple, f.handleStaple)
 	c.Handle(cluster.RPCHashMapping, f.handleHashMapping)
 	c.Handle(rpcStartupSync, f.handleStartupSync)

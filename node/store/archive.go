@@ -156,3 +156,9 @@ func (p *Import) changes(keys []string) (writes []Write) {
 	}
 	return writes
 }
+
+// RestoreAdjuster is a feature whose documents are not restored exactly as a backup has them.
+type RestoreAdjuster interface {
+	// AdjustRestore edits the plan, after the features that precede it in the node's list. It may be called several times for one restore.
+	AdjustRestore(plan *Import) (warnings []string, err error)
+}

@@ -32,7 +32,7 @@ func checkContains(t *testing.T, what, text string, want ...string) {
 }
 
 // awaitComplete repeats a cluster-wide query until its result includes every node, and returns that result. A node that
-// does not respond within cluster.RPCTimeout is left out and reported as unreachable.
+// does not respond within transport.RPCTimeout is left out and reported as unreachable.
 func awaitComplete(c *harness.Cluster, query func() (text string, complete bool)) (text string) {
 	c.T.Helper()
 	c.Await("a result that includes all nodes", func() error {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/reach"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // rpcOffer takes an offerRequest and returns an offer.
@@ -85,7 +85,7 @@ func (svc *Service) handleOffer(ctx context.Context, body string) (any, error) {
 		return nil, err
 	}
 	if len(request.StandBack) > 0 {
-		svc.standBack(cluster.CallerID(ctx), request.StandBack)
+		svc.standBack(transport.CallerID(ctx), request.StandBack)
 	}
 	return svc.ownOffer(ctx, request), nil
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/reach"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -217,7 +217,7 @@ func (svc *Service) askAll(ctx context.Context, peers []peer, request offerReque
 
 func (svc *Service) askEach(ctx context.Context, timeout time.Duration, peers []peer, requestFor func(peer) offerRequest) (list []peer) {
 	fetch := func(ctx context.Context, p peer) (peer, error) { return svc.fetchOffer(ctx, p, requestFor(p)) }
-	for i, response := range cluster.QueryAllWithin(ctx, timeout, peers, fetch) {
+	for i, response := range transport.QueryAllWithin(ctx, timeout, peers, fetch) {
 		p := response.Value
 		if response.Err != nil {
 			p = peers[i]

@@ -114,9 +114,18 @@ type Service struct {
 	standsBack atomic.Pointer[standBackRequest] // the latest, which ends the earlier ones
 }
 
+// Options holds the dependencies of a Service.
+type Options struct {
+	Cluster  clusterAPI
+	Syncer   syncerAPI
+	Balancer balancerAPI
+	Failover *failover.Service
+	Drain    func(user string) error
+}
+
 // New returns the Service of a node whose cluster is not open yet. The node must no longer be ready when drain has succeeded.
-func New(env *admin.Env, addresses *failover.Service, drain func(user string) error) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer, failover: addresses, drain: drain}
+func New(env *admin.Env, o Options) *Service {
+	svc := &Service{env: env, cluster: o.Cluster, syncer: o.Syncer, balancer: o.Balancer, failover: o.Failover, drain: o.Drain}
 	env.Cluster.HandleJSON(rpcOffer, svc.handleOffer)
 	return svc
 }

@@ -36,8 +36,8 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. isUpgrade means that the process takes over from another.
-func New(env *admin.Env, isUpgrade bool) *Service {
-	return &Service{env: env, cluster: env.Cluster, configChanged: make(chan struct{}, 1), isStarting: !isUpgrade}
+func New(env *admin.Env, cluster clusterAPI, isUpgrade bool) *Service {
+	return &Service{env: env, cluster: cluster, configChanged: make(chan struct{}, 1), isStarting: !isUpgrade}
 }
 
 // ConfigChanged implements admin.ConfigListener. The first call precedes the opening of the ports.

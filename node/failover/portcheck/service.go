@@ -70,8 +70,8 @@ type history struct {
 func (h *history) usedToBeReached() bool { return time.Since(h.reachedAt) < memoryPeriod }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env) *Service {
-	s := &Service{env: env, cluster: env.Cluster, targets: map[target]*history{}}
+func New(env *admin.Env, cluster clusterAPI) *Service {
+	s := &Service{env: env, cluster: cluster, targets: map[target]*history{}}
 	s.holderQuery = admin.NewQuery(env, "virtual-ip-port", s.answerAsHolder)
 	return s
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // rpcOffers takes the nodeOffers of the caller, and returns those of the callee once its kernel follows them.
@@ -194,7 +194,7 @@ func (s *Service) handleOffers(ctx context.Context, body []byte) ([]byte, error)
 	if s.ctx == nil {
 		return nil, errors.New("the node is starting or stopping")
 	}
-	p := s.peer(cluster.CallerID(ctx))
+	p := s.peer(transport.CallerID(ctx))
 	hasChanged := offers.Process != p.offers.Process || offers.Version != p.offers.Version
 	p.receive(offers)
 	if hasChanged {

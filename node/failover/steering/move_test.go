@@ -31,6 +31,7 @@ const (
 // moveSite is the surroundings of a holder: its kernel, its balancer and its successor.
 type moveSite struct {
 	netif.Steerer
+	clusterAPI
 	balancerAPI
 
 	successorDelay time.Duration // until the successor has its plan and responds

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -56,7 +56,7 @@ func (s *Service) handleConnections(ctx context.Context, body []byte) ([]byte, e
 		a.lists = map[string]*connectionList{}
 		s.wakeLoop()
 	}
-	return nil, a.updateList(cluster.CallerID(ctx), &m)
+	return nil, a.updateList(transport.CallerID(ctx), &m)
 }
 
 func (a *address) updateList(ownerID string, m *listMessage) error {

@@ -32,6 +32,7 @@ const updateInterval = 200 * time.Millisecond
 type clusterAPI interface {
 	AddressView() (self vip.Node, others []vip.Node, hasMajority bool)
 	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
+	HandleMembersOnly(method string, h func(ctx context.Context, body []byte) ([]byte, error))
 	Members() []gossip.Member
 	Readiness() *readiness.Owner
 }
@@ -96,12 +97,12 @@ type heldAddrs struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env, o Options) *Service {
+func New(env *admin.Env, cluster clusterAPI, balancer balancerAPI, o Options) *Service {
 	s := &Service{
 		opts:      o,
 		env:       env,
-		cluster:   env.Cluster,
-		balancer:  env.Balancer,
+		cluster:   cluster,
+		balancer:  balancer,
 		kernel:    vip.KernelOf(env.Host),
 		wake:      make(chan struct{}, 1),
 		addresses: addressesOf(o.Config),
@@ -112,8 +113,8 @@ func New(env *admin.Env, o Options) *Service {
 	s.config.Store(o.Config)
 	s.snapshot.Store(&snapshot{})
 	s.isPrepared.Store(o.IsUpgrade || !slices.ContainsFunc(s.addresses, func(a *address) bool { return a.isRouted }))
-	env.Cluster.HandleMembersOnly(rpcOffers, s.handleOffers)
-	env.Cluster.HandleMembersOnly(rpcConnections, s.handleConnections)
+	cluster.HandleMembersOnly(rpcOffers, s.handleOffers)
+	cluster.HandleMembersOnly(rpcConnections, s.handleConnections)
 	return s
 }
 

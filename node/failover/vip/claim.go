@@ -96,3 +96,13 @@ func DecodeClaims(text string) (list []VIPClaim) {
 	}
 	return list
 }
+
+// HeldVIPs returns the virtual IPs that a node claims to hold.
+func HeldVIPs(encodedClaims string) (list []string) {
+	for _, c := range DecodeClaims(encodedClaims) {
+		if c.Held && !c.IsNodeOwnAddr {
+			list = append(list, c.Addr.String())
+		}
+	}
+	return list
+}

@@ -105,13 +105,13 @@ func problemText(p *acme.Problem) string {
 }
 
 // isRateLimit reports whether the last request has failed with err because of a rate limit.
-func (t *transport) isRateLimit(err error) bool {
+func (t *caTransport) isRateLimit(err error) bool {
 	return problemType(err) == acme.ProblemTypeRateLimited || t.lastStatus == http.StatusTooManyRequests
 }
 
 // classify converts an error from a request to the CA into an issuanceFailure, which gives its cause and whether it is
 // transient.
-func (t *transport) classify(err error, now time.Time) *issuanceFailure {
+func (t *caTransport) classify(err error, now time.Time) *issuanceFailure {
 	if f, ok := errors.AsType[*issuanceFailure](err); ok {
 		return f
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // The RPC methods that a Manager serves.
@@ -84,7 +84,7 @@ func (m *Manager) awaitConfirmations(ctx context.Context, list []challenge) (pro
 	confirmed := map[string]bool{}
 	for start := time.Now(); ; {
 		waiting := slices.DeleteFunc(append(m.opts.Cluster.OtherNodes(), self), func(p Peer) bool { return confirmed[p.ID] })
-		responses := cluster.QueryAll(waiting, func(p Peer) (response confirmResponse, err error) {
+		responses := transport.QueryAll(waiting, func(p Peer) (response confirmResponse, err error) {
 			if p == self {
 				return m.confirmChallenges(list), nil
 			}
@@ -130,7 +130,7 @@ func (p Peer) confirmationTimeout() time.Duration {
 }
 
 // confirmationProblem returns why a node may be unable to answer, as a phrase that follows its name, or "" if it can answer.
-func confirmationProblem(p Peer, response cluster.Response[confirmResponse]) string {
+func confirmationProblem(p Peer, response transport.Response[confirmResponse]) string {
 	switch {
 	case response.Err == nil && response.Value.Known && response.Value.Ready:
 		return ""

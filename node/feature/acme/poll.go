@@ -19,11 +19,11 @@ var errPollTimeout = errors.New("timed out waiting for the CA")
 // poller paces the requests for a status that the CA has yet to change. It replaces the polling of acmez, which does not
 // back off and does not look at the errors of challenges.
 type poller struct {
-	transport *transport
+	transport *caTransport
 	start     time.Time
 }
 
-func newPoller(t *transport) *poller { return &poller{transport: t, start: time.Now()} }
+func newPoller(t *caTransport) *poller { return &poller{transport: t, start: time.Now()} }
 
 // wait sleeps until the next request is due. It returns errPollTimeout once pollTimeout has passed.
 func (p *poller) wait(ctx context.Context) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/node/store"
 )
 
-// AdjustRestore implements admin.RestoreAdjuster. A certificate that package certs has kept also keeps its renewal schedule. If it is
+// AdjustRestore implements store.RestoreAdjuster. A certificate that package certs has kept also keeps its renewal schedule. If it is
 // from a local CA that the backup's replaces, it is issued again, so that clients keep the root that they have.
 func (m *Manager) AdjustRestore(plan *store.Import) (warnings []string, err error) {
 	st := m.opts.Store

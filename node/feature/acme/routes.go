@@ -80,6 +80,7 @@ type Feature struct {
 	*Manager
 	OnDemand *OnDemand
 	Env      *admin.Env
+	Writer   writerAPI
 	Certs    *certs.Service
 }
 
@@ -114,10 +115,10 @@ func (f *Feature) handleRevoke(r *admin.Request, body RevokeRequest) (admin.Resu
 		known := strings.Join(slices.Sorted(maps.Keys(revocationCauses)), ", ")
 		return admin.Result{}, admin.Errorf(admin.BadRequest, "invalid cause %q, it must be one of %s", cause, known)
 	}
-	if err := f.Env.CatchUpForWrite(r.Context()); err != nil {
+	if err := f.Writer.CatchUpForWrite(r.Context()); err != nil {
 		return admin.Result{}, err
 	}
-	if result, done := f.Env.WriteResult(r.Write.RequestID); done {
+	if result, done := f.Writer.WriteResult(r.Write.RequestID); done {
 		return result, nil
 	}
 	if f.config.Load() == nil {
@@ -193,4 +194,10 @@ func (f *Feature) handleLocalCA(*admin.Request, admin.None) (LocalCARoot, error)
 			`there is no local CA yet; it is created for the first server with "ssl_certificate auto" and no public name`)
 	}
 	return LocalCARoot{Certificate: ca.Certificate}, err
+}
+
+// writerAPI is the part of raftwriter.Writer that the feature uses.
+type writerAPI interface {
+	CatchUpForWrite(ctx context.Context) error
+	WriteResult(requestID string) (admin.Result, bool)
 }

@@ -17,13 +17,13 @@ const maxClockSkew = 15 * time.Minute
 type caSession struct {
 	*issuer
 	client    *acme.Client
-	transport *transport
+	transport *caTransport
 	directory acme.Directory
 	account   acme.Account
 }
 
 func newCASession(is *issuer, userAgent string) *caSession {
-	t := &transport{next: is.transport}
+	t := &caTransport{next: is.transport}
 	const noPolling = -1 // makes FinalizeOrder return the CA's first response; see poller
 	client := &acme.Client{HTTPClient: t.httpClient(), UserAgent: userAgent, PollTimeout: noPolling}
 	return &caSession{issuer: is, transport: t, client: client}

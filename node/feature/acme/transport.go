@@ -21,8 +21,8 @@ const (
 	maxOutageRetryAfter    = time.Hour // for a 5xx response: unlike a rate limit, an outage may end early
 )
 
-// transport sends the HTTP requests of one issuance attempt to the CA, one at a time.
-type transport struct {
+// caTransport sends the HTTP requests of one issuance attempt to the CA, one at a time.
+type caTransport struct {
 	next        http.RoundTripper
 	numRequests int
 	lastStatus  int           // HTTP status of the last response; 0 if the request failed
@@ -35,13 +35,13 @@ const localDirectoryScheme = "weir-directory"
 
 // serveDirectory returns a URL at which t itself serves d. acmez would fetch the CA's directory under a process-wide lock,
 // where one CA that stalls blocks all others, and would miss any change for the 12 hours that it caches each URL.
-func (t *transport) serveDirectory(d *acme.Directory) string {
+func (t *caTransport) serveDirectory(d *acme.Directory) string {
 	t.directory = encode(d)
 	return localDirectoryScheme + "://" + hashOf(d)
 }
 
 // RoundTrip implements http.RoundTripper.
-func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t *caTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme == localDirectoryScheme {
 		header := http.Header{"Content-Type": {"application/json"}}
 		return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(bytes.NewReader(t.directory))}, nil
@@ -62,7 +62,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-func (t *transport) httpClient() *http.Client {
+func (t *caTransport) httpClient() *http.Client {
 	return &http.Client{Transport: t, Timeout: requestTimeout}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Cluster is the view of the other nodes. *admin.Env implements it.
@@ -23,7 +23,18 @@ type Cluster interface {
 	Nodes() []admin.Node
 	Neighbors() []admin.Node
 	CallNode(ctx context.Context, n admin.Node, method string, body []byte, into any) error
+	writerAPI
+}
+
+// writerAPI is the part of raftwriter.Writer that the feature uses.
+type writerAPI interface {
 	WriteResult(requestID string) (result admin.Result, known bool)
+}
+
+// envCluster implements Cluster.
+type envCluster struct {
+	*admin.Env
+	writerAPI
 }
 
 // Options holds the dependencies of a Service.
@@ -56,9 +67,9 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. The arguments are as in Options.
-func New(env *admin.Env, openLog func(string) (*os.File, error), forwardToPrimary func(json.RawMessage) bool) *Service {
+func New(env *admin.Env, writer writerAPI, openLog func(string) (*os.File, error), forwardToPrimary func(json.RawMessage) bool) *Service {
 	s := newService(Options{
-		Cluster:          env,
+		Cluster:          envCluster{Env: env, writerAPI: writer},
 		DataDir:          env.Cluster.DataDir(),
 		Log:              env.Log,
 		Tasks:            env.Tasks,
@@ -129,7 +140,7 @@ func (s *Service) run(ctx context.Context) {
 		case <-time.After(max(interval, pause)):
 		}
 		s.updateRefusals()
-		pause = fetchPausePerNode * time.Duration(len(s.opts.Cluster.Nodes())-cluster.MaxFullMeshPeers)
+		pause = fetchPausePerNode * time.Duration(len(s.opts.Cluster.Nodes())-transport.MaxFullMeshPeers)
 		s.fetchFromAny(ctx)
 		s.resolve()
 	}

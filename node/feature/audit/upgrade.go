@@ -19,8 +19,8 @@ const forwardPath = "/audit"
 const forwardTimeout = 500 * time.Millisecond
 
 // NewFeature is like New, and forwards to env.Primary.
-func NewFeature(env *admin.Env, openLog func(string) (*os.File, error)) *Service {
-	return New(env, openLog, func(record json.RawMessage) bool {
+func NewFeature(env *admin.Env, writer writerAPI, openLog func(string) (*os.File, error)) *Service {
+	return New(env, writer, openLog, func(record json.RawMessage) bool {
 		return env.Primary.NotifyPrimary(forwardPath, record, forwardTimeout)
 	})
 }

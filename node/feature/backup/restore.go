@@ -46,10 +46,10 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, b *Backup
 	}
 	defer svc.restoreMu.Unlock()
 	svc.restoring.Store(w.RequestID)
-	if err := svc.env.AwaitLeader(ctx, w.LeaderWaitTimeout); err != nil {
-		return result, svc.env.RaftError(ctx, err, "nothing was restored")
+	if err := svc.writer.AwaitLeader(ctx, w.LeaderWaitTimeout); err != nil {
+		return result, svc.writer.RaftError(ctx, err, "nothing was restored")
 	}
-	if earlier, done := svc.env.WriteResult(w.RequestID); done {
+	if earlier, done := svc.writer.WriteResult(w.RequestID); done {
 		return RestoreResult{Result: earlier, Warnings: []string{"this request has already restored the backup, so nothing was changed now"}}, nil
 	}
 	r := &restoreJob{Service: svc, backup: b, writeOpts: w}
@@ -68,7 +68,7 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, b *Backup
 	}
 	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), admin.QuorumTimeout)
 	defer cancel()
-	_ = svc.env.RecordRequest(limit, w.RequestID) // without it, a retry restores the backup once more
+	_ = svc.writer.RecordRequest(limit, w.RequestID) // without it, a retry restores the backup once more
 	svc.env.Log.Logf(errorlog.Notice, 0, "user %q restored the runtime state from a backup created at %s", w.Actor, b.Created.Format(time.RFC3339))
 	return r.result, nil
 }
@@ -143,7 +143,7 @@ func (r *restoreJob) planDocuments() (*store.Import, error) {
 		return nil, err
 	}
 	var warnings []string
-	for _, feature := range admin.FeaturesOf[admin.RestoreAdjuster](r.env) {
+	for _, feature := range admin.FeaturesOf[store.RestoreAdjuster](r.env) {
 		more, err := feature.AdjustRestore(plan)
 		if err != nil {
 			return nil, err
@@ -213,9 +213,9 @@ func (r *restoreJob) writeDocuments(ctx context.Context) error {
 	for attempt := 1; ; attempt++ {
 		err := r.writeDocumentBatches(ctx)
 		if !errors.Is(err, store.ErrConflict) || attempt == documentAttempts {
-			return r.env.RaftError(ctx, err, "certificates and other documents were not restored")
+			return r.writer.RaftError(ctx, err, "certificates and other documents were not restored")
 		}
-		if err := r.env.CatchUpForWrite(ctx); err != nil {
+		if err := r.writer.CatchUpForWrite(ctx); err != nil {
 			return err
 		}
 		if _, err := r.planDocuments(); err != nil {
@@ -240,9 +240,9 @@ func (r *restoreJob) writeDocumentBatches(ctx context.Context) error {
 func (r *restoreJob) awaitNodes(ctx context.Context) {
 	var behind []admin.MissingNode
 	if r.nextConfig != nil {
-		behind = r.env.NodesWithoutConfig(ctx, r.result.Index, activationTimeout)
+		behind = r.writer.NodesWithoutConfig(ctx, r.result.Index, activationTimeout)
 	} else {
-		behind = r.env.UnconfirmedNodes(ctx, r.result.Index)
+		behind = r.writer.UnconfirmedNodes(ctx, r.result.Index)
 	}
 	if len(behind) > 0 {
 		r.warn("the restore is not yet in effect on all nodes: %s", admin.DescribeNodes(behind))
@@ -258,7 +258,7 @@ func (r *restoreJob) importHistory(ctx context.Context) error {
 		server state.ServerID
 	}
 	identify := func(p *state.HistoryEntry) identity { return identity{p.At, p.Actor, p.Servers[0].ID} }
-	current := r.env.Raft().History()
+	current := r.cluster.Raft().History()
 	known := map[identity]uint64{}
 	renumbered := map[uint64]uint64{}
 	for i := range current {
@@ -287,7 +287,7 @@ func (r *restoreJob) importHistory(ctx context.Context) error {
 func (r *restoreJob) commit(ctx context.Context, c state.Command) error {
 	w := r.writeOpts
 	w.RequestID = admin.NewRequestID() // a new ID for each command; repeating a restore is safe without deduplication by ID
-	result, err := r.env.Propose(ctx, w, c)
+	result, err := r.writer.Propose(ctx, w, c)
 	if err == nil {
 		r.anyStepApplied = true
 		r.result.Result = result

@@ -45,6 +45,7 @@ type RestoreResult struct {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	writer   writerAPI
 	cluster  clusterAPI
 	balancer balancerAPI
 	rollouts *rollout.Service // nil on a standalone node
@@ -55,9 +56,18 @@ type Service struct {
 	unfinished time.Time    // when the backup was created whose restore has failed partway, or zero
 }
 
-// New returns the Service of a node. rollouts is nil without a cluster.
-func New(env *admin.Env, rollouts *rollout.Service, auditLog *audit.Service) *Service {
-	return &Service{env: env, cluster: env.Cluster, balancer: env.Balancer, rollouts: rollouts, audit: auditLog}
+// Options holds the dependencies of a Service.
+type Options struct {
+	Cluster  clusterAPI
+	Balancer balancerAPI
+	Writer   writerAPI
+	Rollouts *rollout.Service // nil without a cluster
+	Audit    *audit.Service
+}
+
+// New returns the Service of a node.
+func New(env *admin.Env, o Options) *Service {
+	return &Service{env: env, writer: o.Writer, cluster: o.Cluster, balancer: o.Balancer, rollouts: o.Rollouts, audit: o.Audit}
 }
 
 // Routes implements admin.Feature.

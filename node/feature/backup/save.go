@@ -14,9 +14,9 @@ import (
 // save returns a backup file with every change acknowledged before the call. Without a quorum it fails, unless
 // allowStale is set.
 func (svc *Service) save(ctx context.Context, allowStale bool) ([]byte, error) {
-	err := svc.env.Sync(ctx)
+	err := svc.writer.Sync(ctx)
 	if err != nil && !allowStale {
-		return nil, svc.env.RaftError(ctx, err, "no backup was taken, because it might miss committed changes (use --force to take it anyway)")
+		return nil, svc.writer.RaftError(ctx, err, "no backup was taken, because it might miss committed changes (use --force to take it anyway)")
 	}
 	return svc.encodeBackup(err != nil, svc.audit.Export(ctx))
 }
@@ -35,7 +35,7 @@ func (svc *Service) encodeBackup(stale bool, auditLog *audit.Archive) ([]byte, e
 		Created: time.Now().UTC().Truncate(time.Millisecond), Version: svc.env.Version,
 		Upstreams: overlay.CloneWithStateFileServers(s, svc.balancer.UpstreamConfigs()).ExportUpstreams(), Zones: map[string]map[string]state.KeyvalEntry{},
 		StickyKeys: s.KeyRing(state.StickyKeyRing), TicketKeys: s.KeyRing(state.TLSTicketKeyRing),
-		History: slices.DeleteFunc(svc.env.Raft().History(), func(p state.HistoryEntry) bool { return p.Index > s.Index() }),
+		History: slices.DeleteFunc(svc.cluster.Raft().History(), func(p state.HistoryEntry) bool { return p.Index > s.Index() }),
 	}
 	if conf := svc.cluster.Config(); conf != nil {
 		b.Cluster = conf.Name

@@ -59,7 +59,7 @@ func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, na
 
 // describeNodesBehind returns a note that names the nodes which lack a committed change, or "" if all have it.
 func (svc *Service) describeNodesBehind(ctx context.Context, index uint64) string {
-	behind := svc.env.UnconfirmedNodes(ctx, index)
+	behind := svc.writer.UnconfirmedNodes(ctx, index)
 	if len(behind) == 0 {
 		return ""
 	}
@@ -68,10 +68,10 @@ func (svc *Service) describeNodesBehind(ctx context.Context, index uint64) strin
 
 // removeCertificate removes a stored certificate from all nodes, unless the configuration of a reachable node names it.
 func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions, id string) (admin.Result, error) {
-	if err := svc.env.CatchUp(ctx); err != nil {
+	if err := svc.writer.CatchUp(ctx); err != nil {
 		return admin.Result{}, err
 	}
-	if result, done := svc.env.WriteResult(w.RequestID); done {
+	if result, done := svc.writer.WriteResult(w.RequestID); done {
 		return result, nil
 	}
 	list := slices.DeleteFunc(svc.localCertificates(), func(c Info) bool { return c.Source == SourceFile || (c.Pending && !c.Unused) })
@@ -201,7 +201,7 @@ func (svc *Service) Commit(ctx context.Context, w admin.WriteOptions, id, what s
 	defer cancel()
 	revision, err := svc.cluster.Store().WriteOnce(limit, w.RequestID, writes...)
 	if err != nil {
-		return admin.Result{}, svc.env.WriteError(ctx, err)
+		return admin.Result{}, svc.writer.WriteError(ctx, err)
 	}
 	svc.installer.Sync()
 	svc.env.Log.Logf(errorlog.Notice, 0, "certificate %s: %s by %s", id, what, w.Actor)

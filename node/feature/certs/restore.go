@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/node/store"
 )
 
-// AdjustRestore implements admin.RestoreAdjuster.
+// AdjustRestore implements store.RestoreAdjuster.
 func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
 	revoked, err := skipRevokedCertificates(svc.cluster.Store(), plan)
 	if err != nil {

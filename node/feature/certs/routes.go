@@ -53,6 +53,7 @@ var (
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	env       *admin.Env
+	writer    writerAPI
 	cluster   clusterAPI
 	balancer  balancerAPI
 	installer *Installer
@@ -62,13 +63,13 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
-	svc.installer = NewInstaller(env.Cluster.Store(), env.Balancer.ManagedCertificates(), env.Log)
+func New(env *admin.Env, cluster clusterAPI, balancer balancerAPI, writer writerAPI) *Service {
+	svc := &Service{env: env, writer: writer, cluster: cluster, balancer: balancer}
+	svc.installer = NewInstaller(cluster.Store(), balancer.ManagedCertificates(), env.Log)
 	svc.listQuery = admin.NewQuery(env, "certificates", func(admin.None) []Info { return svc.localCertificates() })
 	svc.listQuery.AddPath(env, "certificates")
 	svc.usesQuery = admin.NewQuery(env, "uses-certificate", svc.usesCertificate)
-	env.Cluster.AddBeforeServingHook(svc.installer.Sync)
+	cluster.AddBeforeServingHook(svc.installer.Sync)
 	return svc
 }
 

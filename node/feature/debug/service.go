@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // CollectEndpoint returns the parts of all nodes, or of one.
@@ -67,8 +67,8 @@ type Service struct {
 }
 
 // New returns the feature. The cluster must not be open yet.
-func New(env *admin.Env, sources Sources) *Service {
-	svc := &Service{env: env, balancer: env.Balancer, sources: sources}
+func New(env *admin.Env, balancer balancer, sources Sources) *Service {
+	svc := &Service{env: env, balancer: balancer, sources: sources}
 	env.Cluster.HandleJSON(rpcPart, func(ctx context.Context, body string) (any, error) {
 		var request partRequest
 		if err := json.Unmarshal([]byte(body), &request); err != nil {
@@ -95,7 +95,7 @@ func (svc *Service) handleCollect(r *admin.Request, _ admin.None) (Report, error
 	}
 	var report Report
 	size := 0
-	for _, response := range cluster.QueryAll(nodes, func(n admin.Node) ([]Part, error) { return svc.fetchParts(r.Context(), n, cpuTime), nil }) {
+	for _, response := range transport.QueryAll(nodes, func(n admin.Node) ([]Part, error) { return svc.fetchParts(r.Context(), n, cpuTime), nil }) {
 		for _, part := range response.Value {
 			size += len(part.Data)
 			if size > maxReportBytes {
@@ -111,7 +111,7 @@ func (svc *Service) handleCollect(r *admin.Request, _ admin.None) (Report, error
 // fetchParts asks a node for each part separately, so that one in a deadlock still returns its goroutines.
 func (svc *Service) fetchParts(ctx context.Context, n admin.Node, cpuTime time.Duration) (parts []Part) {
 	fetch := func(name string) (Part, error) { return svc.fetchPart(ctx, n, partRequest{Name: name}), nil }
-	for _, response := range cluster.QueryAll([]string{partProcess, partGoroutines, partHeap, partState}, fetch) {
+	for _, response := range transport.QueryAll([]string{partProcess, partGoroutines, partHeap, partState}, fetch) {
 		parts = append(parts, response.Value)
 	}
 	if !slices.ContainsFunc(parts, func(p Part) bool { return p.Error == "" }) {
@@ -151,11 +151,11 @@ var errTimeout = errors.New("timed out")
 func within[T any](ctx context.Context, svc *Service, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	done := make(chan cluster.Response[T], 1)
+	done := make(chan transport.Response[T], 1)
 	go func() {
 		defer svc.env.Tasks.Recover("weir debug")
 		value, err := f(ctx)
-		done <- cluster.Response[T]{Value: value, Err: err}
+		done <- transport.Response[T]{Value: value, Err: err}
 	}()
 	select {
 	case response := <-done:

@@ -85,12 +85,12 @@ func (svc *Service) handleRotate(r *admin.Request, _ admin.None) (RotateResult, 
 	defer cancel()
 	identity, revision, err := rotate(ctx, svc.issuer.store, r.Write.RequestID)
 	if err != nil {
-		return RotateResult{}, svc.env.WriteError(r.Context(), err)
+		return RotateResult{}, svc.writer.WriteError(r.Context(), err)
 	}
 	r.Target = identity.pin()
 	svc.env.Log.Logf(errorlog.Notice, 0, "cluster identity: replaced by %s; the new pin is %s", r.Actor, identity.pin())
 	result := RotateResult{Result: admin.Result{Index: revision}, Identity: identity.public()}
-	if behind := svc.env.UnconfirmedNodes(r.Context(), revision); len(behind) > 0 {
+	if behind := svc.writer.UnconfirmedNodes(r.Context(), revision); len(behind) > 0 {
 		result.Note = admin.NotInEffectNote(behind)
 	}
 	return result, nil

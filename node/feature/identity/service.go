@@ -26,6 +26,7 @@ const (
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	env    *admin.Env
+	writer writerAPI
 	issuer issuer
 
 	needed        atomic.Bool // this node has an API port
@@ -34,9 +35,9 @@ type Service struct {
 }
 
 // New returns the Service of a node.
-func New(env *admin.Env) *Service {
-	svc := &Service{env: env, configChanged: make(chan struct{}, 1)}
-	svc.issuer.store = env.Cluster.Store()
+func New(env *admin.Env, documents *store.Store, writer writerAPI) *Service {
+	svc := &Service{env: env, writer: writer, configChanged: make(chan struct{}, 1)}
+	svc.issuer.store = documents
 	if name, err := os.Hostname(); err == nil {
 		svc.issuer.hostNames = append(svc.issuer.hostNames, name)
 	}
@@ -83,7 +84,7 @@ func (svc *Service) readOrCreate(ctx context.Context) (stored, error) {
 	limit, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
 	identity, err := createOnce(limit, svc.issuer.store)
-	return identity, svc.env.RaftError(ctx, err, "the cluster's identity was not created")
+	return identity, svc.writer.RaftError(ctx, err, "the cluster's identity was not created")
 }
 
 func createOnce(ctx context.Context, s *store.Store) (stored, error) {
@@ -155,7 +156,7 @@ func (svc *Service) Problems() []admin.Problem {
 	return []admin.Problem{problemKinds.New(KindAPIPortUnusable, name, "the API port of "+name+" has no certificate", (*failure).Error())}
 }
 
-// AdjustRestore implements admin.RestoreAdjuster.
+// AdjustRestore implements store.RestoreAdjuster.
 func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
 	return adjustRestore(svc.issuer.store, plan)
 }

@@ -57,7 +57,7 @@ func (svc *Service) ServeJoin(ctx context.Context, id string, from netip.Addr, b
 	if err == nil {
 		action.Target = request.Node
 		response, err = svc.respond(ctx, id, from, request)
-		err = svc.env.RaftError(ctx, err, "the join token was not accepted")
+		err = svc.writer.RaftError(ctx, err, "the join token was not accepted")
 	}
 	if err != nil || request.Redeem {
 		action.Err = err
@@ -92,7 +92,7 @@ func (svc *Service) respond(ctx context.Context, id string, from netip.Addr, req
 	// A token never becomes valid again, so this node's copy suffices to refuse it.
 	err := svc.check(id, request)
 	if err == nil {
-		err = svc.env.Sync(ctx)
+		err = svc.writer.Sync(ctx)
 	}
 	secret := c.ActiveSecret() // read before the check, so that it cannot be newer than the token
 	if err == nil {

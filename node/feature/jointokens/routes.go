@@ -76,6 +76,7 @@ type Created struct {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	writer   writerAPI
 	cluster  clusterAPI
 	registry *registry
 	config   atomic.Pointer[config.Config]
@@ -84,11 +85,11 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. cfg is the configuration that it has started with.
-func New(env *admin.Env, cfg *config.Config) *Service {
-	svc := &Service{env: env, cluster: env.Cluster}
+func New(env *admin.Env, cluster clusterAPI, writer writerAPI, cfg *config.Config) *Service {
+	svc := &Service{env: env, writer: writer, cluster: cluster}
 	svc.config.Store(cfg)
-	svc.registry = &registry{store: env.Cluster.Store(), generation: svc.generation}
-	env.Cluster.HandleJoin(svc)
+	svc.registry = &registry{store: cluster.Store(), generation: svc.generation}
+	cluster.HandleJoin(svc)
 	return svc
 }
 
@@ -170,7 +171,7 @@ func (svc *Service) handleRevoke(r *admin.Request, _ admin.None) (admin.Result, 
 	if err != nil {
 		return admin.Result{}, svc.writeError(r, err)
 	}
-	result := admin.Result{Index: svc.env.AppliedIndex()}
+	result := admin.Result{Index: svc.writer.AppliedIndex()}
 	if token.Node != "" {
 		result.Note = "node " + token.Node + " has already used the token, and keeps the cluster secret"
 	}
@@ -179,7 +180,7 @@ func (svc *Service) handleRevoke(r *admin.Request, _ admin.None) (admin.Result, 
 
 // prepareWrite waits until this node has the current state, and returns an error if it cannot store tokens.
 func (svc *Service) prepareWrite(r *admin.Request) error {
-	if err := svc.env.AwaitLeader(r.Context(), r.Write.LeaderWaitTimeout); err != nil {
+	if err := svc.writer.AwaitLeader(r.Context(), r.Write.LeaderWaitTimeout); err != nil {
 		return svc.writeError(r, err)
 	}
 	if err := svc.cluster.Store().CheckNodeVersions(); err != nil {
@@ -190,7 +191,7 @@ func (svc *Service) prepareWrite(r *admin.Request) error {
 
 // writeError converts an error of the store. An unknown outcome gets the ID with which the caller can repeat the request.
 func (svc *Service) writeError(r *admin.Request, err error) error {
-	err = svc.env.WriteError(context.WithoutCancel(r.Context()), err)
+	err = svc.writer.WriteError(context.WithoutCancel(r.Context()), err)
 	if admin.CodeOf(err) == admin.OutcomeUnknown {
 		admin.AsError(err).RequestID = r.Write.RequestID
 	}

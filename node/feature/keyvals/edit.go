@@ -94,8 +94,8 @@ func (svc *Service) keyvalHistory() []Change {
 // undoKeyval restores the entry that a change replaced, with its original expiry time, unless the key has changed
 // again since.
 func (svc *Service) undoKeyval(ctx context.Context, w admin.WriteOptions, index uint64) (EditResult, error) {
-	if !svc.env.TryCatchUp(ctx) && index > svc.cluster.State().Index() { // this node cannot know yet whether the change exists
-		if err := svc.env.CatchUpForWrite(ctx); err != nil {
+	if !svc.writer.TryCatchUp(ctx) && index > svc.cluster.State().Index() { // this node cannot know yet whether the change exists
+		if err := svc.writer.CatchUpForWrite(ctx); err != nil {
 			return EditResult{}, err
 		}
 	}
@@ -153,8 +153,8 @@ func (svc *Service) replaceKeyval(ctx context.Context, w admin.WriteOptions, c C
 	requestID := w.RequestID
 	result, err := admin.RetryOnPreconditionFailure(ctx, func() (admin.Result, error) {
 		if z.Shared {
-			if err := svc.env.AwaitLeader(ctx, w.LeaderWaitTimeout); err != nil {
-				return admin.Result{}, svc.env.WriteError(ctx, err)
+			if err := svc.writer.AwaitLeader(ctx, w.LeaderWaitTimeout); err != nil {
+				return admin.Result{}, svc.writer.WriteError(ctx, err)
 			}
 		}
 		// Already recorded: the client is retrying this request.
@@ -234,7 +234,7 @@ func (svc *Service) commitKeyvalChange(
 		case err != nil:
 			return admin.Result{}, admin.Errorf(admin.CommandFailed, "%v", err)
 		}
-		result, err := svc.env.Propose(ctx, w, state.Command{Change: &history})
+		result, err := svc.writer.Propose(ctx, w, state.Command{Change: &history})
 		result.Note = "" // it is about the history entry, not the change
 		if err != nil {
 			result.Note = "the change cannot be undone, because it was not recorded in the history: " +
@@ -248,7 +248,7 @@ func (svc *Service) commitKeyvalChange(
 	if p.current != nil {
 		command.IfKeyval = &state.KeyvalCondition{Zone: p.zone, Key: p.current.Key, Entry: *ReplicatedEntry(p.current)}
 	}
-	return svc.env.Propose(ctx, w, command)
+	return svc.writer.Propose(ctx, w, command)
 }
 
 // keyvalHistoryWrites returns the writes that add c to the keyval history and delete the entries beyond its limits.

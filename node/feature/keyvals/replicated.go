@@ -29,12 +29,12 @@ func (svc *Service) proposeKeyvalChange(ctx context.Context, w admin.WriteOption
 	command := state.Command{Note: state.Note{Reason: w.Reason}}
 	if c.Op != keyval.OpSetExpiry && len(c.IfMatch) == 0 {
 		command.Change = toReplicatedKeyvalChange(zone, c)
-		return svc.env.Propose(ctx, w, command)
+		return svc.writer.Propose(ctx, w, command)
 	}
 	// The change depends on the current entry. The leader refuses it if the entry has changed since it was read here.
 	return admin.RetryOnPreconditionFailure(ctx, func() (admin.Result, error) {
-		if err := svc.env.Sync(ctx); err != nil {
-			return admin.Result{}, svc.env.WriteError(ctx, err)
+		if err := svc.writer.Sync(ctx); err != nil {
+			return admin.Result{}, svc.writer.WriteError(ctx, err)
 		}
 		p := &c.Entries[0]
 		old, found := svc.cluster.State().Keyval(zone, p.Key)
@@ -48,7 +48,7 @@ func (svc *Service) proposeKeyvalChange(ctx context.Context, w admin.WriteOption
 		}
 		command.Change = toReplicatedKeyvalChange(zone, c)
 		command.IfKeyval = &state.KeyvalCondition{Zone: zone, Key: p.Key, Entry: old}
-		return svc.env.Propose(ctx, w, command)
+		return svc.writer.Propose(ctx, w, command)
 	})
 }
 
@@ -68,7 +68,7 @@ func (svc *Service) RecordKeyvalChange(zone string, c *keyval.Change) {
 		what = fmt.Sprint(len(c.Entries), " entries added")
 	}
 	e.Text = "keyval zone " + zone + ": " + what
-	svc.env.RecordEvent(e)
+	svc.recordEvent(e)
 }
 
 func toReplicatedKeyvalChange(zone string, c *keyval.Change) state.Change {

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/history"
 )
 
 // The operations of this feature.
@@ -69,14 +70,16 @@ var (
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	admin.BaseFeature
-	env      *admin.Env
-	cluster  clusterAPI
-	balancer balancerAPI
+	env         *admin.Env
+	writer      writerAPI
+	recordEvent func(history.Event)
+	cluster     clusterAPI
+	balancer    balancerAPI
 }
 
 // New returns the Service of a node.
-func New(env *admin.Env) *Service {
-	return &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
+func New(env *admin.Env, cluster clusterAPI, balancer balancerAPI, writer writerAPI, recordEvent func(history.Event)) *Service {
+	return &Service{env: env, writer: writer, recordEvent: recordEvent, cluster: cluster, balancer: balancer}
 }
 
 // Routes implements admin.Feature.

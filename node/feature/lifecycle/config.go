@@ -70,7 +70,7 @@ func (svc *Service) Problems() []admin.Problem {
 	}
 	name := ""
 	subject := "this node"
-	if conf := svc.cluster.Config(); conf != nil {
+	if conf := svc.env.Cluster.Config(); conf != nil {
 		name = conf.Node
 		subject = "node " + name
 	}

@@ -5,11 +5,6 @@ import (
 	"github.com/weir-lb/weir/lb"
 )
 
-// clusterAPI is the part of cluster.Cluster that the feature uses.
-type clusterAPI interface {
-	Config() *config.Cluster
-}
-
 // balancerAPI is the part of lb.Balancer that the feature uses.
 type balancerAPI interface {
 	Config() *config.Config

@@ -137,7 +137,6 @@ type Process interface {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
-	cluster  clusterAPI
 	balancer balancerAPI
 	process  Process
 
@@ -146,8 +145,8 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env, process Process) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer, process: process}
+func New(env *admin.Env, balancer balancerAPI, process Process) *Service {
+	svc := &Service{env: env, balancer: balancer, process: process}
 	svc.processStatus.ProcessInfo = ProcessInfo{Version: env.Version, PID: os.Getpid(), Build: buildinfo.ID()}
 	env.Cluster.HandleJSON(rpcProcessStatus, svc.handleProcessStatusRPC)
 	return svc

@@ -77,8 +77,8 @@ func (svc *Service) rotateKeys(ctx context.Context, w admin.WriteOptions, rings 
 		return admin.Result{}, svc.env.RequireCluster()
 	}
 	rotated := rings
-	result, err := svc.env.PlanAndPropose(ctx, w, &state.Command{}, func() (state.Change, error) {
-		if _, repeated := svc.env.WriteResult(w.RequestID); repeated {
+	result, err := svc.writer.PlanAndPropose(ctx, w, &state.Command{}, func() (state.Change, error) {
+		if _, repeated := svc.writer.WriteResult(w.RequestID); repeated {
 			rotated = rings
 			return &state.Batch{}, nil // PlanAndPropose returns the original result
 		}
@@ -146,7 +146,7 @@ func (svc *Service) noteUnconfirmedNodes(ctx context.Context, result *admin.Resu
 	if consequences == nil {
 		return
 	}
-	if behind := svc.env.UnconfirmedNodes(ctx, result.Index); len(behind) > 0 {
+	if behind := svc.writer.UnconfirmedNodes(ctx, result.Index); len(behind) > 0 {
 		result.Note = admin.NotInEffectNote(behind) // these include the nodes that the note has named so far
 		result.AddNote(strings.Join(consequences, "; "))
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/admin/raftwriter"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -30,7 +31,8 @@ func TestRotatePending(t *testing.T) {
 	if err := c.Open(); err != nil {
 		t.Fatal(err)
 	}
-	o := &Service{env: &admin.Env{Cluster: c}, cluster: c}
+	env := &admin.Env{Cluster: c, AllNodes: func() []admin.Node { return ListNodes(c) }}
+	o := &Service{env: env, cluster: c, writer: raftwriter.New(env, c)}
 	w := admin.WriteOptions{LeaderWaitTimeout: -1}
 	// Active, next, rejected.
 	for _, want := range []string{

@@ -31,17 +31,17 @@ func (svc *Service) transferLeadership(ctx context.Context, w admin.WriteOptions
 		return admin.Result{}, err
 	}
 	isRepeated := svc.recordTransfer(ctx, w.RequestID)
-	before, _ := svc.env.Raft().Leader()
+	before, _ := svc.cluster.Raft().Leader()
 	if isRepeated && before == "" {
 		return admin.Result{}, nil
 	}
 	if isRepeated {
 		return admin.Result{Leader: svc.cluster.NodeName(string(before))}, nil
 	}
-	leader, err := svc.env.Raft().TransferLeadership(ctx)
+	leader, err := svc.cluster.Raft().TransferLeadership(ctx)
 	switch {
 	case err != nil:
-		return admin.Result{}, svc.env.RaftError(ctx, err, "leadership was not transferred")
+		return admin.Result{}, svc.writer.RaftError(ctx, err, "leadership was not transferred")
 	case leader == "": // leadership was transferred, but the new leader is not known yet
 		return admin.Result{}, nil
 	case leader == before:
@@ -65,16 +65,16 @@ func (svc *Service) recordTransfer(ctx context.Context, requestID string) (isRep
 		sum := sha256.Sum256(fmt.Append(nil, requestID, " ", term))
 		return hex.EncodeToString(sum[:len(state.RequestID{})])
 	}
-	svc.env.TryCatchUp(ctx)
-	current := svc.env.Raft().Status().Term
+	svc.writer.TryCatchUp(ctx)
+	current := svc.cluster.Raft().Status().Term
 	for term := current - min(current, maxTransferTerms); term < current; term++ {
-		if _, known := svc.env.WriteResult(idInTerm(term)); known {
+		if _, known := svc.writer.WriteResult(idInTerm(term)); known {
 			return true
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTransferTimeout)
 	defer cancel()
-	_ = svc.env.RecordRequest(ctx, idInTerm(current)) // without it, a retry transfers leadership once more
+	_ = svc.writer.RecordRequest(ctx, idInTerm(current)) // without it, a retry transfers leadership once more
 	return false
 }
 
@@ -83,7 +83,7 @@ func (svc *Service) removeNode(ctx context.Context, w admin.WriteOptions, node s
 	if err := svc.env.RequireCluster(); err != nil {
 		return admin.Result{}, err
 	}
-	return svc.env.PlanAndPropose(ctx, w, &state.Command{}, func() (state.Change, error) {
+	return svc.writer.PlanAndPropose(ctx, w, &state.Command{}, func() (state.Change, error) {
 		id, err := svc.findNodeID(node)
 		if err == nil {
 			err = svc.prepareRemoval(ctx, id)
@@ -99,19 +99,19 @@ func (svc *Service) removeNode(ctx context.Context, w admin.WriteOptions, node s
 // removal would lose the quorum, which only a forced recovery could restore.
 func (svc *Service) prepareRemoval(ctx context.Context, id state.NodeID) error {
 	name := svc.cluster.NodeName(string(id))
-	if slices.Equal(svc.env.Raft().VotersAfterRemovals(ctx), []state.NodeID{id}) {
-		leader, err := svc.env.Raft().TransferLeadership(ctx)
+	if slices.Equal(svc.cluster.Raft().VotersAfterRemovals(ctx), []state.NodeID{id}) {
+		leader, err := svc.cluster.Raft().TransferLeadership(ctx)
 		switch {
 		case err != nil:
-			return svc.env.RaftError(ctx, err, "nothing was changed")
+			return svc.writer.RaftError(ctx, err, "nothing was changed")
 		case leader == id:
 			return admin.Errorf(admin.Conflict, "cannot remove node %q: it is the only voter and no other node can become leader", name)
 		}
 		return nil
 	}
-	if missing, needed := svc.env.Raft().NeededForQuorum(ctx, id); needed {
+	if missing, needed := svc.cluster.Raft().NeededForQuorum(ctx, id); needed {
 		return admin.Errorf(admin.Conflict, "cannot remove node %q: the cluster would lose its quorum, because these voters are unreachable: %s",
-			name, admin.JoinNames(svc.env.NodeNames(missing)))
+			name, admin.JoinNames(admin.NodeNames(missing, svc.cluster.NodeName)))
 	}
 	return nil
 }
@@ -139,10 +139,10 @@ func (svc *Service) recoverQuorum(ctx context.Context, clusterID string) (result
 	if err := svc.env.RequireCluster(); err != nil {
 		return result, err
 	}
-	if err := svc.env.Raft().Recover(clusterID); err != nil {
+	if err := svc.cluster.Raft().Recover(clusterID); err != nil {
 		return result, admin.Errorf(admin.Conflict, "%v", err)
 	}
-	if _, err := svc.env.Raft().Read(ctx); err != nil {
+	if _, err := svc.cluster.Raft().Read(ctx); err != nil {
 		result.AddNote(`the recovery is saved, but this node accepts no changes yet; see "weir status"`)
 	}
 	for _, feature := range admin.FeaturesOf[admin.RecoveryWarner](svc.env) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/internal/buildinfo"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Member is a node of the cluster in the list of nodes.
@@ -44,7 +44,7 @@ type NodeInfo struct {
 
 // LocalInfo returns this node's version, Raft position and uptime.
 func (svc *Service) LocalInfo() NodeInfo {
-	raftStatus := svc.env.Raft().Status()
+	raftStatus := svc.cluster.Raft().Status()
 	info := NodeInfo{
 		Version:   svc.env.Version,
 		Build:     buildinfo.ID(),
@@ -93,7 +93,7 @@ func (svc *Service) knownMembers() (list []Member) {
 // queryMembers returns the nodes, each with the details that it reports about itself.
 func (svc *Service) queryMembers(ctx context.Context) []Member {
 	list := svc.knownMembers()
-	responses := cluster.QueryAllWithin(ctx, cluster.RPCTimeout, list, func(ctx context.Context, m Member) (NodeInfo, error) {
+	responses := transport.QueryAllWithin(ctx, transport.RPCTimeout, list, func(ctx context.Context, m Member) (NodeInfo, error) {
 		if !m.Alive {
 			return NodeInfo{}, nil
 		}

@@ -12,14 +12,15 @@ import "github.com/weir-lb/weir/node/admin"
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	writer   writerAPI
 	cluster  clusterAPI
 	syncer   syncerAPI
 	balancer balancerAPI
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer}
+func New(env *admin.Env, cluster clusterAPI, syncer syncerAPI, balancer balancerAPI, writer writerAPI) *Service {
+	svc := &Service{env: env, writer: writer, cluster: cluster, syncer: syncer, balancer: balancer}
 	env.Cluster.HandleJSON(admin.RPCNodeInfo, svc.handleInfoRPC)
 	return svc
 }

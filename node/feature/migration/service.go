@@ -34,6 +34,7 @@ type outcome struct {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	writer   writerAPI
 	cluster  clusterAPI
 	balancer balancerAPI
 	syncer   syncerAPI
@@ -45,17 +46,27 @@ type Service struct {
 	suspended []config.UpstreamKey // the argument of the last SuspendServerEdits
 }
 
-// New returns the Service of a node whose cluster is not open yet. legacyBoot is that of its transport.Identity.
-func New(env *admin.Env, legacyBoot uint64) *Service {
+// Options holds the dependencies of a Service.
+type Options struct {
+	Cluster    clusterAPI
+	Syncer     syncerAPI
+	Balancer   balancerAPI
+	Writer     writerAPI
+	LegacyBoot uint64 // of the node's transport.Identity
+}
+
+// New returns the Service of a node whose cluster is not open yet.
+func New(env *admin.Env, o Options) *Service {
 	s := &Service{
 		env:      env,
-		cluster:  env.Cluster,
-		balancer: env.Balancer,
-		syncer:   env.Syncer,
+		writer:   o.Writer,
+		cluster:  o.Cluster,
+		balancer: o.Balancer,
+		syncer:   o.Syncer,
 		file:     durable.NewFile[outcome](env.Files, outcomeFile, 1),
 	}
-	if legacyBoot != 0 {
-		s.readDataDir(legacyBoot)
+	if o.LegacyBoot != 0 {
+		s.readDataDir(o.LegacyBoot)
 	}
 	return s
 }
@@ -97,7 +108,7 @@ func (s *Service) migrate(o *outcome) {
 	wasRegistered := isKnown && self.Addr != "" && self.Boot <= o.LegacyBoot
 	o.WasMember = wasRegistered && s.cluster.Config() != nil
 	if s.evidence.shows010(o.WasMember) {
-		o.InheritedIndex = max(s.env.Raft().Status().LastIndex, s.cluster.State().Index())
+		o.InheritedIndex = max(s.cluster.Raft().Status().LastIndex, s.cluster.State().Index())
 	}
 }
 

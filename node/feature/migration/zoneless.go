@@ -63,7 +63,7 @@ func (s *Service) resetInheritedEdits(ctx context.Context) {
 
 // resetEditsUpTo resets the edits of upstreams without a zone that were made up to a log index.
 func (s *Service) resetEditsUpTo(ctx context.Context, last uint64) error {
-	if err := s.env.Sync(ctx); err != nil {
+	if err := s.writer.Sync(ctx); err != nil {
 		return err
 	}
 	for _, key := range s.upstreamsWithoutZone() {
@@ -75,13 +75,13 @@ func (s *Service) resetEditsUpTo(ctx context.Context, last uint64) error {
 				Note:   state.Note{Action: "reset", Reason: `inactive in weir 0.1.0, because the upstream has no "zone"`},
 			}
 			options := admin.WriteOptions{RequestID: admin.NewRequestID(), Actor: "upgrade", LeaderWaitTimeout: -1}
-			result, err := s.env.Propose(ctx, options, command)
+			result, err := s.writer.Propose(ctx, options, command)
 			if err != nil {
 				return err
 			}
 			s.env.Log.Logf(errorlog.Warn, 0, `reset the runtime changes of upstream %q, which were inactive in weir 0.1.0 because it has no "zone"; `+
 				`"weir upstream undo %d" applies them`, key, result.Index)
-			if err := s.env.AwaitApplied(ctx, result.Index); err != nil {
+			if err := s.writer.AwaitApplied(ctx, result.Index); err != nil {
 				return err
 			}
 		}

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
 	// queryTimeout leaves a busy node time for a large ledger, because a late response makes two nodes send.
-	queryTimeout = 4 * cluster.RPCTimeout
+	queryTimeout = 4 * transport.RPCTimeout
 	// failuresBeforeYielding is how many runs in a row must fail before other nodes are preferred.
 	failuresBeforeYielding = 2
 	// stallTimeout is how long a channel's loop may be silent, apart from the run of its program, before other nodes ignore it.

@@ -81,10 +81,10 @@ type savedLedgers struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. collectHealth returns the health summary.
-func New(env *admin.Env, collectHealth func(context.Context) monitor.Health) *Service {
+func New(env *admin.Env, cluster clusterAPI, collectHealth func(context.Context) monitor.Health) *Service {
 	s := &Service{
 		env:           env,
-		cluster:       env.Cluster,
+		cluster:       cluster,
 		collectHealth: collectHealth,
 		file:          durable.NewFile[savedLedgers](env.Files, "notifications.json", 1),
 		reconfigured:  make(chan struct{}, 1),

@@ -15,19 +15,19 @@ type Feature struct {
 }
 
 // NewFeature returns the Feature of a node whose cluster is not open yet.
-func NewFeature(env *admin.Env) *Feature {
+func NewFeature(env *admin.Env, cluster clusterAPI, balancer balancerAPI) *Feature {
 	f := &Feature{}
 	query := admin.NewQuery(env, "outliers", func(admin.None) Report { return f.detector.Report() })
 	f.detector = NewDetector(Options{
-		Store:    env.Cluster.Store(),
-		Balancer: env.Balancer,
+		Store:    cluster.Store(),
+		Balancer: balancer,
 		Log:      env.Log,
 		CollectReports: func(ctx context.Context) []Report {
 			nodes, _ := env.NodesWith(capability.Current)
 			reports, _ := query.All(ctx, nodes, admin.None{})
 			return reports
 		},
-		RunsCommittedConfig: env.Cluster.RunsCommittedConfig,
+		RunsCommittedConfig: cluster.RunsCommittedConfig,
 	})
 	return f
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -68,6 +67,7 @@ type Feature struct {
 	admin.BaseFeature
 
 	env        *admin.Env
+	writer     writerAPI
 	cluster    clusterAPI
 	balancer   balancerAPI
 	purgeLocal func(lb.Purge) (found bool, err error)
@@ -75,15 +75,15 @@ type Feature struct {
 }
 
 // NewFeature returns the Feature of a node whose cluster is not open yet. purgeLocal purges the cache in all of its processes.
-func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error)) *Feature {
-	f := &Feature{env: env, cluster: env.Cluster, balancer: env.Balancer, purgeLocal: purgeLocal}
-	if env.Cluster.Config() == nil {
+func NewFeature(env *admin.Env, cluster clusterAPI, balancer balancerAPI, writer writerAPI, purgeLocal func(lb.Purge) (found bool, err error)) *Feature {
+	f := &Feature{env: env, writer: writer, cluster: cluster, balancer: balancer, purgeLocal: purgeLocal}
+	if cluster.Config() == nil {
 		return f
 	}
 	f.service = New(Options{
-		SelfID:           string(env.Cluster.SelfID()),
+		SelfID:           string(cluster.SelfID()),
 		Files:            env.Files,
-		Store:            env.Cluster.Store(),
+		Store:            cluster.Store(),
 		Log:              env.Log,
 		Tasks:            env.Tasks,
 		OtherNodeIDs:     f.otherNodeIDs,
@@ -91,7 +91,7 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 		CallNode: func(ctx context.Context, node string, body []byte) error {
 			if !f.cluster.Capabilities(node).Has(capability.Current) { // it may still respond, but must not delay the purges that follow
 				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, cluster.RPCTimeout)
+				ctx, cancel = context.WithTimeout(ctx, transport.RPCTimeout)
 				defer cancel()
 			}
 			_, err := f.cluster.Call(ctx, node, PurgeRPC, body)
@@ -107,10 +107,10 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 		SyncLocalCache: func(list []Purge) error { return f.balancer.SyncPurges(explicitPurges(list)) },
 	})
 	f.service.open() // purge requests arrive before the controllers start
-	env.Cluster.HandleMembersOnly(PurgeRPC, f.service.HandleRPC)
-	env.Cluster.AddBeforeServingHook(f.service.CatchUp)
-	env.Balancer.OnPurgeRequest(f.Enqueue)
-	env.Balancer.SetDeferredPurges(func() []lb.Purge { return explicitPurges(f.service.Deferred()) })
+	cluster.HandleMembersOnly(PurgeRPC, f.service.HandleRPC)
+	cluster.AddBeforeServingHook(f.service.CatchUp)
+	balancer.OnPurgeRequest(f.Enqueue)
+	balancer.SetDeferredPurges(func() []lb.Purge { return explicitPurges(f.service.Deferred()) })
 	return f
 }
 
@@ -200,7 +200,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 	if f.service != nil {
 		failed, err = f.service.Broadcast(ctx, localErr, purges...)
 		if err != nil {
-			r.Uncommitted = f.env.RaftError(ctx, err, "the cache purge was not committed to the Raft log").Error()
+			r.Uncommitted = f.writer.RaftError(ctx, err, "the cache purge was not committed to the Raft log").Error()
 		}
 	} else if localErr != nil {
 		return r, admin.Errorf(admin.CommandFailed, "cannot purge this node's cache: %v", localErr)

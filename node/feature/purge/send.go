@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	cachestore "github.com/weir-lb/weir/lb/cache/store"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -85,7 +84,7 @@ func (s *Service) send(ctx context.Context, list []Purge, localErr error) map[st
 	var unconfirmed []batch
 	for _, b := range splitIntoBatches(list, confirmed) {
 		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
-		responses := cluster.QueryAll(peers, func(id string) (struct{}, error) {
+		responses := transport.QueryAll(peers, func(id string) (struct{}, error) {
 			if failed[id] != nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
 				return struct{}{}, failed[id]
 			}
@@ -123,7 +122,7 @@ func (s *Service) resendOutbox(ctx context.Context) {
 	s.mu.Lock()
 	pending := slices.Clone(s.persistentState.Outbox)
 	s.mu.Unlock()
-	cluster.QueryAll(s.opts.OtherNodeIDs(), func(id string) (struct{}, error) {
+	transport.QueryAll(s.opts.OtherNodeIDs(), func(id string) (struct{}, error) {
 		s.resendTo(ctx, id, pending)
 		return struct{}{}, nil
 	})

@@ -66,7 +66,7 @@ func (svc *Service) ReplicatedNotices() (list []admin.Problem) {
 	return list
 }
 
-// ReplicatedEvents implements admin.EventSource.
+// ReplicatedEvents implements history.EventSource.
 func (svc *Service) ReplicatedEvents(int) (list []history.Event) {
 	for _, r := range svc.Releases() {
 		for _, rec := range r.Log {

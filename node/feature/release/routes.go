@@ -50,6 +50,7 @@ var (
 type Service struct {
 	admin.BaseFeature
 	env        *admin.Env
+	writer     writerAPI
 	cluster    clusterAPI
 	balancer   balancerAPI
 	controller *Controller
@@ -58,21 +59,24 @@ type Service struct {
 // baselinePeriod is how much of the stable upstream's recent traffic forms the initial baseline that a canary is compared with.
 const baselinePeriod = 5 * time.Minute
 
+// RecentCountsFunc returns the counts of a series on all nodes in the last period.
+type RecentCountsFunc func(ctx context.Context, key stats.Key, period time.Duration) stats.Counts
+
 // New returns the Service of a node whose cluster is not open yet. recentCounts sums a series over all nodes.
-func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Duration) stats.Counts) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
+func New(env *admin.Env, cluster clusterAPI, balancer balancerAPI, writer writerAPI, recentCounts RecentCountsFunc) *Service {
+	svc := &Service{env: env, writer: writer, cluster: cluster, balancer: balancer}
 	query := admin.NewQuery(env, "release", svc.report)
 	svc.controller = NewController(Options{
-		Store:    env.Cluster.Store(),
-		Balancer: env.Balancer,
+		Store:    cluster.Store(),
+		Balancer: balancer,
 		Log:      env.Log,
 		Audit:    env.Audit,
 		RecentUpstreamCounts: func(ctx context.Context, upstream string) stats.Counts {
 			return recentCounts(ctx, stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream}, baselinePeriod)
 		},
-		RunsCommittedConfig: env.Cluster.RunsCommittedConfig,
+		RunsCommittedConfig: cluster.RunsCommittedConfig,
 		NotConfiguredError:  env.NotConfiguredError,
-		UnconfirmedNodes:    env.UnconfirmedNodes,
+		UnconfirmedNodes:    writer.UnconfirmedNodes,
 		CollectReports: func(ctx context.Context, plans []canary.Plan) map[string][]Report {
 			current, _ := env.NodesWith(capability.Current)
 			lists, coverage := query.All(ctx, current, plans)
@@ -83,7 +87,7 @@ func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Dura
 			return byNode
 		},
 	})
-	env.Cluster.AddBeforeServingHook(svc.StateLoaded)
+	cluster.AddBeforeServingHook(svc.StateLoaded)
 	return svc
 }
 
@@ -141,7 +145,7 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Status, error)
 	for i := range list {
 		list[i].hideRoutesFrom(r)
 	}
-	return list, svc.env.WriteError(r.Context(), err)
+	return list, svc.writer.WriteError(r.Context(), err)
 }
 
 func (svc *Service) handleStart(r *admin.Request, spec Spec) (Status, error) {
@@ -202,12 +206,12 @@ func (svc *Service) write(r *admin.Request, upstream string, command func(contex
 	ctx, cancel := context.WithTimeout(r.Context(), admin.QuorumTimeout)
 	defer cancel()
 	status, err := command(ctx, CommandOrigin{Actor: r.Write.Actor, Reason: r.Write.Reason, RequestID: r.Write.RequestID})
-	err = svc.env.WriteError(r.Context(), err)
+	err = svc.writer.WriteError(r.Context(), err)
 	if admin.CodeOf(err) == admin.OutcomeUnknown { // the caller must retry with its own request ID, not with the Raft command's
 		err = &admin.Error{Code: admin.OutcomeUnknown, RequestID: r.Write.RequestID, Text: "outcome unknown: no response from the Raft leader"}
 	}
 	if err == nil {
-		status.OutOfSync = svc.env.UnconfirmedNodes(r.Context(), status.revision)
+		status.OutOfSync = svc.writer.UnconfirmedNodes(r.Context(), status.revision)
 	}
 	status.hideRoutesFrom(r)
 	return status, err

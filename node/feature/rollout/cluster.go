@@ -8,20 +8,20 @@ import (
 )
 
 // NewFeature returns the Service of a clustered node whose cluster is not open yet.
-func NewFeature(env *admin.Env, host Host) *Service {
-	nodes := envCluster{envAPI: env, cluster: env.Cluster}
-	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: nodes, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
+func NewFeature(env *admin.Env, cluster clusterAPI, writer writerAPI, host Host) *Service {
+	nodes := envCluster{envAPI: env, writerAPI: writer, cluster: cluster}
+	s := New(Options{Store: cluster.Store(), Host: host, Cluster: nodes, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
 	env.Cluster.HandleJSON(ForwardRPC, s.HandleForwardRPC)
 	env.Cluster.HandleJSON(conditionalForwardRPC, s.HandleForwardRPC)
-	env.Cluster.SetVersionSource(s.versionState)
-	env.Syncer.SharedConfigWaiter = s
+	cluster.SetVersionSource(s.versionState)
 	return s
 }
 
 // envCluster implements Cluster.
 type envCluster struct {
 	envAPI
+	writerAPI
 	cluster clusterAPI
 }
 

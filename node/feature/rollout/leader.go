@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/store"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -96,7 +96,7 @@ func (s *Service) collectNodeReports(ctx context.Context, revision uint64) (node
 	for _, m := range s.Cluster.Members() {
 		nodes = append(nodes, observedNode{id: m.ID, name: m.Name, alive: m.Alive, capabilities: m.Capabilities})
 	}
-	responses := cluster.QueryAll(nodes, func(n observedNode) (*nodeReport, error) {
+	responses := transport.QueryAll(nodes, func(n observedNode) (*nodeReport, error) {
 		if !n.alive {
 			return nil, errors.New("the node is unreachable")
 		}

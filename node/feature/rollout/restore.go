@@ -21,7 +21,7 @@ func restoredCatalog(plan *store.Import) (*versionCatalog, error) {
 	return &c, err
 }
 
-// AdjustRestore implements admin.RestoreAdjuster.
+// AdjustRestore implements store.RestoreAdjuster.
 func (s *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
 	warnings, err = s.adjustRestoredCatalog(plan)
 	if err != nil {

@@ -3,25 +3,25 @@ package rollout
 import (
 	"time"
 
-	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // maxActivationDelay is how long a node may take to activate the version that is assigned to it before it counts as impaired.
 const maxActivationDelay = 30 * time.Second
 
 // versionState returns how this node's configuration relates to the shared configuration.
-func (s *Service) versionState() cluster.VersionState {
+func (s *Service) versionState() capability.VersionState {
 	c, err := s.sharedCatalog()
 	local := &s.localState
 	local.mu.Lock()
 	defer local.mu.Unlock()
 	switch {
 	case !local.hasLoadedConfig:
-		return cluster.VersionChanging
+		return capability.VersionChanging
 	case local.localSharedConfigBlock == nil:
-		return cluster.VersionCommitted
+		return capability.VersionCommitted
 	case err != nil:
-		return cluster.VersionMissing
+		return capability.VersionMissing
 	}
 	v := s.targetVersionLocked(c)
 	target := v.id()
@@ -29,9 +29,9 @@ func (s *Service) versionState() cluster.VersionState {
 	if s.runsLocked(c, v) {
 		local.behindSince = time.Time{}
 		if target == current {
-			return cluster.VersionCommitted
+			return capability.VersionCommitted
 		}
-		return cluster.VersionChanging
+		return capability.VersionChanging
 	}
 	if local.behindSince.IsZero() {
 		local.behindSince = time.Now()
@@ -39,7 +39,7 @@ func (s *Service) versionState() cluster.VersionState {
 	failed := local.activationErr != nil && local.failedVersion == target
 	runsFallback := local.activeVersion == versionID{} && current != versionID{}
 	if failed || runsFallback || time.Since(local.behindSince) > maxActivationDelay {
-		return cluster.VersionMissing
+		return capability.VersionMissing
 	}
-	return cluster.VersionChanging
+	return capability.VersionChanging
 }

@@ -5,15 +5,19 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/store"
 )
 
 // clusterAPI is the part of cluster.Cluster that the feature uses.
 type clusterAPI interface {
 	Config() *config.Cluster
+	Raft() *consensus.Consensus
 	RunsCommittedConfig() bool
 	State() *state.State
+	Store() *store.Store
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.
@@ -22,4 +26,9 @@ type balancerAPI interface {
 	PeersOf(key config.UpstreamKey) []*upstream.Peer
 	Upstream(key config.UpstreamKey) *upstream.Upstream
 	UpstreamConfigs() []*config.Upstream
+}
+
+// writerAPI is the part of raftwriter.Writer that the feature uses.
+type writerAPI interface {
+	WriteError(ctx context.Context, err error) error
 }

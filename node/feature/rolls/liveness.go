@@ -79,7 +79,7 @@ func (svc *Service) nextSign(ctx context.Context, id string, r unfinishedRoll, s
 	if sign.isAbandoned {
 		return sign
 	}
-	if status := svc.env.Raft().Status(); svc.cluster.Config() != nil && !status.HasQuorum() { // the roll may go on among the others
+	if status := svc.cluster.Raft().Status(); svc.cluster.Config() != nil && !status.HasQuorum() { // the roll may go on among the others
 		sign.lastAt = time.Now()
 	}
 	if time.Since(sign.lastAt) < rollreport.AbandonedAfter {

@@ -76,7 +76,7 @@ func (svc *Service) serversOf(key config.UpstreamKey, markers []marker) (list []
 }
 
 func (svc *Service) addressInHistory(id state.ServerID) string {
-	for _, change := range svc.env.Raft().History() {
+	for _, change := range svc.cluster.Raft().History() {
 		if len(change.Servers) == 1 && change.Servers[0].ID == id {
 			return change.Server
 		}

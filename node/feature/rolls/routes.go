@@ -144,7 +144,7 @@ func (svc *Service) storeReport(ctx context.Context, key config.UpstreamKey, rep
 			return 0, err
 		}
 		for _, e := range next.eventsSince(&before) {
-			svc.env.RecordEvent(e)
+			svc.recordEvent(e)
 		}
 		return index, nil
 	}
@@ -168,5 +168,5 @@ func (svc *Service) write(r *admin.Request, change func(context.Context) (index 
 	ctx, cancel := context.WithTimeout(r.Context(), admin.QuorumTimeout)
 	defer cancel()
 	index, err := change(ctx)
-	return admin.Result{Index: index}, svc.env.WriteError(r.Context(), err)
+	return admin.Result{Index: index}, svc.writer.WriteError(r.Context(), err)
 }

@@ -27,19 +27,22 @@ import (
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/rolls/rollreport"
+	"github.com/weir-lb/weir/node/history"
 	"github.com/weir-lb/weir/node/store"
 )
 
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
-	env       *admin.Env
-	cluster   clusterAPI
-	balancer  balancerAPI
-	store     *store.Store
-	rollAges  func(config.UpstreamKey) map[string]time.Duration
-	agesQuery *admin.Query[[]config.UpstreamKey, map[string]time.Duration]
-	changed   chan struct{} // wakes steerTraffic
-	markers   markerCache
+	env         *admin.Env
+	writer      writerAPI
+	recordEvent func(history.Event)
+	cluster     clusterAPI
+	balancer    balancerAPI
+	store       *store.Store
+	rollAges    func(config.UpstreamKey) map[string]time.Duration
+	agesQuery   *admin.Query[[]config.UpstreamKey, map[string]time.Duration]
+	changed     chan struct{} // wakes steerTraffic
+	markers     markerCache
 
 	mu      sync.Mutex
 	decoded map[string]decodedDocument // by store key
@@ -52,15 +55,26 @@ type decodedDocument struct {
 	doc  *document // nil if it is unreadable
 }
 
-// New returns the Service of a node whose cluster is not open yet. rollAges is servers.Service.RollAges.
-func New(env *admin.Env, rollAges func(config.UpstreamKey) map[string]time.Duration) *Service {
+// Options holds the dependencies of a Service.
+type Options struct {
+	Cluster     clusterAPI
+	Balancer    balancerAPI
+	Writer      writerAPI
+	RecordEvent func(history.Event)
+	RollAges    func(config.UpstreamKey) map[string]time.Duration // see servers.Service.RollAges
+}
+
+// New returns the Service of a node whose cluster is not open yet.
+func New(env *admin.Env, o Options) *Service {
 	svc := &Service{
-		env:      env,
-		cluster:  env.Cluster,
-		balancer: env.Balancer,
-		store:    env.Cluster.Store(),
-		rollAges: rollAges,
-		changed:  make(chan struct{}, 1),
+		env:         env,
+		writer:      o.Writer,
+		recordEvent: o.RecordEvent,
+		cluster:     o.Cluster,
+		balancer:    o.Balancer,
+		store:       o.Cluster.Store(),
+		rollAges:    o.RollAges,
+		changed:     make(chan struct{}, 1),
 	}
 	svc.agesQuery = admin.NewQuery(env, "rolls", svc.localAges)
 	return svc

@@ -13,17 +13,21 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/idle"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/store"
 )
 
 // clusterAPI is the part of cluster.Cluster that the feature uses.
 type clusterAPI interface {
 	Config() *config.Cluster
 	Context() context.Context
+	Departure(id state.NodeID) consensus.Departure
 	Go(name string, f func())
 	HasOpenedPorts() bool
-	Departure(id state.NodeID) consensus.Departure
+	Raft() *consensus.Consensus
 	RunsCommittedConfig() bool
 	State() *state.State
+	Store() *store.Store
 }
 
 // syncerAPI is the part of statesync.Syncer that the feature uses.
@@ -55,4 +59,13 @@ type balancerAPI interface {
 	UpstreamServers(key config.UpstreamKey) (lb.UpstreamStatus, bool)
 	Upstreams(key config.UpstreamKey) []lb.UpstreamStatus
 	UsedUpstreams() []lb.UpstreamStatus
+}
+
+// writerAPI is the part of raftwriter.Writer that the feature uses.
+type writerAPI interface {
+	AppliedIndex() uint64
+	PlanAndPropose(ctx context.Context, o admin.WriteOptions, command *state.Command, plan func() (state.Change, error)) (admin.Result, error)
+	Propose(ctx context.Context, o admin.WriteOptions, command state.Command) (admin.Result, error)
+	Sync(ctx context.Context) error
+	TryCatchUp(ctx context.Context) bool
 }

@@ -119,7 +119,7 @@ func (svc *Service) editUpstream(
 	}
 	command := state.Command{}
 	note := ""
-	result, err := svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
+	result, err := svc.writer.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
 		e := svc.newEditor(conf)
 		if len(w.IfMatch) > 0 {
 			if !slices.Contains(w.IfMatch, svc.etags.etag(e)) {

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/statesync"
+	"github.com/weir-lb/weir/node/internal/stablehash"
 )
 
 // maxReadAttempts bounds how often ReadUpstream retries a read that races with changes.
@@ -25,7 +25,7 @@ func (svc *Service) ReadUpstream(ctx context.Context, name string, read func()) 
 	for range maxReadAttempts {
 		state := svc.cluster.State()
 		etag, index = svc.etag(name, state)
-		err := svc.env.Raft().WaitIndex(ctx, state.Index())
+		err := svc.cluster.Raft().WaitIndex(ctx, state.Index())
 		read()
 		if err != nil {
 			return admin.NeverMatchingETag, index
@@ -62,7 +62,7 @@ func (o *etagCache) etag(e *upstreamEditor) string {
 		if o.serverLineHashes == nil {
 			o.serverLineHashes = map[*config.Upstream]uint64{}
 		}
-		hash = statesync.HashServerLines(e.conf.Servers)
+		hash = stablehash.ServerLines(e.conf.Servers)
 		o.serverLineHashes[e.conf] = hash
 	}
 	if e.conf.State != "" { // leave the server lines out of the ETag: they come from a state file that each node rewrites

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/node/history"
 )
 
-// ReplicatedEvents implements admin.EventSource.
+// ReplicatedEvents implements history.EventSource.
 func (svc *Service) ReplicatedEvents(limit int) (list []history.Event) {
 	for _, c := range slices.Backward(svc.recentChanges(limit)) {
 		list = append(list, serverChangeEvent(&c))

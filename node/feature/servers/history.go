@@ -15,7 +15,7 @@ import (
 // recentChanges returns up to limit of the most recent server changes, newest first.
 func (svc *Service) recentChanges(limit int) []ServerChangeRecord {
 	s := svc.cluster.State()
-	history := svc.env.Raft().History()
+	history := svc.cluster.Raft().History()
 	list := []ServerChangeRecord{}
 	lines := serverLineIndex{}
 	names := sync.OnceValue(svc.serverNames)
@@ -106,8 +106,8 @@ func (svc *Service) describeChange(entry *state.HistoryEntry, first, last *state
 // undo reverts a server change, unless the servers have changed again since.
 func (svc *Service) undo(ctx context.Context, w admin.WriteOptions, index uint64) (admin.Result, error) {
 	command := state.Command{}
-	return svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
-		history := svc.env.Raft().History()
+	return svc.writer.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
+		history := svc.cluster.Raft().History()
 		i := slices.IndexFunc(history, func(entry state.HistoryEntry) bool { return entry.Index == index })
 		if i < 0 {
 			return nil, admin.Errorf(admin.ChangeNotFound, "change %d not found in the recent change history", index)

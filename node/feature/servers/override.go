@@ -40,7 +40,7 @@ func namesFromHistory(history []state.HistoryEntry) serverNames {
 // serverNames returns, by ID, the server names in the change history and the resolved addresses of upstreams that have
 // runtime changes.
 func (svc *Service) serverNames() serverNames {
-	names := namesFromHistory(svc.env.Raft().History())
+	names := namesFromHistory(svc.cluster.Raft().History())
 	svc.cluster.State().EachUpstream(func(key config.UpstreamKey, _ state.UpstreamEdits) {
 		for _, p := range svc.balancer.PeersOf(key) {
 			if p.AdminStateKey != p.ServerLineID {
@@ -260,7 +260,7 @@ func (svc *Service) resetOverrides(
 	for more := true; more; w.RequestID = admin.NewRequestID() {
 		var batch []Override
 		command := state.Command{}
-		result, err := svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
+		result, err := svc.writer.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
 			s := svc.cluster.State()
 			e, list, err := svc.findOverridesToReset(s, name, server)
 			if err == nil && onlyAbsent {
@@ -282,7 +282,7 @@ func (svc *Service) resetOverrides(
 		}
 		total.Result = result
 		total.Reset = append(total.Reset, batch...)
-		more = more && svc.env.AppliedIndex() >= result.Index // otherwise the next batch would repeat this one
+		more = more && svc.writer.AppliedIndex() >= result.Index // otherwise the next batch would repeat this one
 	}
 	return total, nil
 }

@@ -307,7 +307,7 @@ func (svc *Service) ReplicatedNotices() (list []admin.Problem) {
 	if len(overrides) == 0 {
 		return nil
 	}
-	changes := svc.env.Raft().History()
+	changes := svc.cluster.Raft().History()
 	last := map[string]*state.HistoryEntry{}
 	for i := range changes {
 		for _, s := range changes[i].Servers {

@@ -226,7 +226,7 @@ func (svc *Service) handleUndo(r *admin.Request, _ admin.None) (admin.Result, er
 	if err != nil {
 		return admin.Result{}, err
 	}
-	for _, change := range svc.env.Raft().History() {
+	for _, change := range svc.cluster.Raft().History() {
 		if change.Index != index || len(change.Servers) == 0 {
 			continue
 		}

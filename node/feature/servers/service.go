@@ -35,6 +35,7 @@ type Service struct {
 	OldProcessUses func() (map[config.UpstreamKey]idle.Uses, idle.Status)
 
 	env           *admin.Env
+	writer        writerAPI
 	cluster       clusterAPI
 	syncer        syncerAPI
 	balancer      balancerAPI
@@ -52,9 +53,9 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env) *Service {
-	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer}
-	svc.store = env.Cluster.Store()
+func New(env *admin.Env, cluster clusterAPI, syncer syncerAPI, balancer balancerAPI, writer writerAPI) *Service {
+	svc := &Service{env: env, writer: writer, cluster: cluster, syncer: syncer, balancer: balancer}
+	svc.store = cluster.Store()
 	svc.listedQuery = admin.NewQuery(env, "listed-addresses", svc.localListed)
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)
 	svc.countersQuery = admin.NewQuery(env, "server-counters", svc.localServerCounters)

@@ -182,7 +182,7 @@ func (svc *Service) localListed(r listedRequest) []state.Target {
 // endDrains clears the admin states of the targets that are still gone once this node is up to date. It returns those that another
 // node lists. After a failure, the next round tries again.
 func (svc *Service) endDrains(ctx context.Context, targets []state.Target) (stillListed []state.Target) {
-	if len(targets) == 0 || svc.env.Sync(ctx) != nil {
+	if len(targets) == 0 || svc.writer.Sync(ctx) != nil {
 		return nil
 	}
 	others := slices.DeleteFunc(svc.env.AliveNodes(), func(n admin.Node) bool { return n.Self })
@@ -208,7 +208,7 @@ func (svc *Service) endDrain(ctx context.Context, t state.Target, names serverNa
 	const reason = "the address has left discovery"
 	address := names.lookup(t.ID, new(edits.Overrides(t.ID)))
 	options := admin.WriteOptions{RequestID: admin.NewRequestID(), Actor: "weir", LeaderWaitTimeout: -1}
-	_, err := svc.env.Propose(ctx, options, state.Command{Change: &state.SetAdminState{Target: t}, Note: state.Note{Reason: reason, Server: address}})
+	_, err := svc.writer.Propose(ctx, options, state.Command{Change: &state.SetAdminState{Target: t}, Note: state.Note{Reason: reason, Server: address}})
 	if err == nil {
 		svc.env.Log.Logf(errorlog.Notice, 0, "upstream %q: the drain of %s has ended, because %s", t.Upstream, address, reason)
 	}

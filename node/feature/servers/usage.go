@@ -217,7 +217,7 @@ func (svc *Service) handleUsage(r *admin.Request, _ admin.None) (out idle.Upstre
 		return out, err
 	}
 	if roll != "" {
-		svc.env.TryCatchUp(r.Context()) // it may have sent its last write to another node
+		svc.writer.TryCatchUp(r.Context()) // it may have sent its last write to another node
 	}
 	var e *upstreamEditor
 	etag, _ := svc.ReadUpstream(r.Context(), string(key), func() { e = svc.newEditor(conf) })

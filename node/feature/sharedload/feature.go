@@ -40,8 +40,8 @@ type feature struct {
 }
 
 // New returns the feature.
-func New(env *admin.Env) admin.Feature {
-	f := &feature{cluster: env.Cluster, balancer: env.Balancer, tasks: env.Tasks}
+func New(env *admin.Env, cluster clusterNode, balancer balancer) admin.Feature {
+	f := &feature{cluster: cluster, balancer: balancer, tasks: env.Tasks}
 	nodes := &network{cluster: f.cluster, balancer: f.balancer, primary: env.Primary}
 	f.service = loadsync.NewService(string(f.cluster.SelfID()), nodes, env.Tasks)
 	return f

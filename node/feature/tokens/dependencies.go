@@ -15,3 +15,9 @@ type clusterAPI interface {
 	SelfCapabilities() capability.Set
 	Store() *store.Store
 }
+
+// writerAPI is the part of raftwriter.Writer that the feature uses.
+type writerAPI interface {
+	RaftError(ctx context.Context, err error, consequence string) error
+	WriteError(ctx context.Context, err error) error
+}

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/store"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // The operations of this feature.
@@ -58,15 +58,16 @@ const confirmTimeout = 2 * time.Second
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	writer   writerAPI
 	cluster  clusterAPI
 	registry *registry
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env) *Service {
-	svc := &Service{env: env, cluster: env.Cluster}
+func New(env *admin.Env, cluster clusterAPI, writer writerAPI) *Service {
+	svc := &Service{env: env, writer: writer, cluster: cluster}
 	followsLog := func() bool { return svc.cluster.SelfCapabilities().Has(capability.FollowsLog) }
-	svc.registry = newRegistry(env.Cluster.Store(), followsLog, svc.askOthers)
+	svc.registry = newRegistry(cluster.Store(), followsLog, svc.askOthers)
 	svc.handleRPC(rpcTokens, func(ctx context.Context, revision uint64) (any, error) { return svc.registry.report(ctx, revision) })
 	svc.handleRPC(rpcRefresh, func(ctx context.Context, revision uint64) (any, error) { return svc.fetch(ctx, revision), nil })
 	return svc
@@ -87,7 +88,7 @@ func (svc *Service) askOthers(ctx context.Context, revision uint64) []report {
 		return nil
 	}
 	others := slices.DeleteFunc(svc.env.AliveNodes(), func(n admin.Node) bool { return n.Self })
-	reports, _ := admin.Collect(ctx, others, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (response report, err error) {
+	reports, _ := admin.Collect(ctx, others, transport.RPCTimeout, func(ctx context.Context, n admin.Node) (response report, err error) {
 		err = svc.env.CallNode(ctx, n, rpcTokens, strconv.AppendUint(nil, revision, 10), &response)
 		return response, err
 	})
@@ -107,7 +108,7 @@ func (svc *Service) unconfirmedNodes(ctx context.Context, revision uint64) (list
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	nodes := slices.DeleteFunc(svc.env.Nodes(), func(n admin.Node) bool { return n.Stopped })
-	responses := cluster.QueryAll(nodes, func(n admin.Node) (has bool, err error) {
+	responses := transport.QueryAll(nodes, func(n admin.Node) (has bool, err error) {
 		if n.Self {
 			return svc.fetch(ctx, revision), nil
 		}
@@ -134,13 +135,13 @@ func (svc *Service) Authenticate(ctx context.Context, token string) (name string
 // ConfirmToken implements admin.TokenConfirmer.
 func (svc *Service) ConfirmToken(ctx context.Context, token string) error {
 	if err := svc.registry.awaitQuorum(ctx, time.Now().Add(-maxCheckAge)); err != nil {
-		return svc.env.RaftError(ctx, err, `the token may have been revoked, so it has only the role viewer; use another node, or "sudo weir" on this one`)
+		return svc.writer.RaftError(ctx, err, `the token may have been revoked, so it has only the role viewer; use another node, or "sudo weir" on this one`)
 	}
 	_, _, err := svc.registry.lookUp(hashOf(token), true)
 	return err
 }
 
-// AdjustRestore implements admin.RestoreAdjuster.
+// AdjustRestore implements store.RestoreAdjuster.
 func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
 	return svc.registry.adjustRestore(plan)
 }
@@ -236,7 +237,7 @@ func (svc *Service) write(r *admin.Request, change func(context.Context) error) 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), admin.QuorumTimeout)
 	defer cancel()
-	err := svc.env.WriteError(r.Context(), change(ctx))
+	err := svc.writer.WriteError(r.Context(), change(ctx))
 	if admin.CodeOf(err) == admin.OutcomeUnknown { // the caller must retry with its own request ID, not with the Raft command's
 		return &admin.Error{Code: admin.OutcomeUnknown, RequestID: r.Write.RequestID, Text: "outcome unknown: no response from the Raft leader"}
 	}

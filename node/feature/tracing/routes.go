@@ -106,15 +106,15 @@ func (svc *Service) handleStart(r *admin.Request, q StartRequest) (Result, error
 // replaceRule commits rule, and waits until the reachable nodes use it.
 func (svc *Service) replaceRule(r *admin.Request, rule *Rule) (result Result, err error) {
 	ctx := r.Context()
-	if err := svc.env.CatchUpForWrite(ctx); err != nil {
+	if err := svc.writer.CatchUpForWrite(ctx); err != nil {
 		return Result{}, err
 	}
-	if _, isRetry := svc.env.WriteResult(r.Write.RequestID); !isRetry {
+	if _, isRetry := svc.writer.WriteResult(r.Write.RequestID); !isRetry {
 		result.Previous, _ = svc.activeRule() // an unreadable rule selects nothing
 	}
 	result.Index, err = svc.store.WriteOnce(ctx, r.Write.RequestID, storedRule.Put(rule))
 	if err != nil {
-		return Result{}, svc.env.WriteError(ctx, err)
+		return Result{}, svc.writer.WriteError(ctx, err)
 	}
 	result.Rule, err = svc.activeRule()
 	problems, responded := svc.confirmQuery.All(ctx, svc.env.ServingNodes(), result.Index)

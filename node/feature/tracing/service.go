@@ -10,8 +10,8 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/store"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Rule says which requests are traced, and until when.
@@ -27,6 +27,7 @@ var storedRule = store.Document[Rule]{Key: "trace-rule", Version: 1}
 type Service struct {
 	admin.BaseFeature
 	env          *admin.Env
+	writer       writerAPI
 	store        *store.Store
 	balancer     balancerAPI
 	confirmQuery *admin.Query[uint64, string]
@@ -34,10 +35,10 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env) *Service {
-	svc := &Service{env: env, store: env.Cluster.Store(), balancer: env.Balancer}
+func New(env *admin.Env, documents *store.Store, balancer balancerAPI, writer writerAPI) *Service {
+	svc := &Service{env: env, writer: writer, store: documents, balancer: balancer}
 	svc.confirmQuery = admin.NewQuery(env, "trace-rule", svc.confirm)
-	svc.confirmQuery.Timeout = 2 * cluster.RPCTimeout
+	svc.confirmQuery.Timeout = 2 * transport.RPCTimeout
 	return svc
 }
 
@@ -91,9 +92,9 @@ func (svc *Service) install() error {
 
 // confirm installs a revision of the rule, and returns why it has no effect on this node, or "".
 func (svc *Service) confirm(revision uint64) (problem string) {
-	ctx, cancel := context.WithTimeout(context.Background(), cluster.RPCTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), transport.RPCTimeout)
 	defer cancel()
-	if svc.env.AwaitApplied(ctx, revision) != nil {
+	if svc.writer.AwaitApplied(ctx, revision) != nil {
 		return "has not applied the change yet"
 	}
 	if err := svc.install(); err != nil {

@@ -154,7 +154,7 @@ func (r *Replica) askReplicas(ctx context.Context, addrs []string) (list []repli
 		}
 		return s, err
 	}
-	for _, response := range cluster.QueryAllWithin(ctx, replicaStatusTimeout, addrs, ask) {
+	for _, response := range transport.QueryAllWithin(ctx, replicaStatusTimeout, addrs, ask) {
 		if response.Err == nil {
 			list = append(list, response.Value)
 		}

@@ -1,11 +1,27 @@
-package cluster
+package transport
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
 )
+
+// RPCTimeout is how long a node may take to respond to a status RPC.
+const RPCTimeout = 500 * time.Millisecond
+
+// MaxFullMeshPeers is the largest number of other nodes that every node may call. In a larger cluster, periodic work involves only a
+// node's neighbors.
+const MaxFullMeshPeers = 8
+
+// CompareAfter orders IDs as on a ring that begins after self.
+func CompareAfter(self, a, b string) int {
+	if (a > self) != (b > self) {
+		return cmp.Compare(b, a)
+	}
+	return cmp.Compare(a, b)
+}
 
 // Response is one node's response to a query, or the reason why there is none.
 type Response[T any] struct {
@@ -33,12 +49,6 @@ const (
 	// maxTimeoutExtension limits how much longer QueryAllWithin waits because of missed ticks.
 	maxTimeoutExtension = 4 * time.Second
 )
-
-// IsShortOfCPU reports whether this node of a cluster gets so little CPU time that it must not hold a timeout against another one.
-func (c *Cluster) IsShortOfCPU() bool {
-	g := c.Gossip()
-	return g != nil && g.IsShortOfCPU()
-}
 
 // QueryAllWithin is QueryAll for a query whose failure is held against the other node. It cancels the queries after timeout, but
 // counts only the time in which this process was able to run. A node that is short of CPU time thus waits longer, and does not

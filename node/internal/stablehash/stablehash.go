@@ -1,4 +1,5 @@
-package statesync
+// Package stablehash has the hashes that nodes of different versions compare, so their encoding must not change.
+package stablehash
 
 import (
 	"crypto/sha256"
@@ -8,10 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// Nodes of different versions compare the hashes in this file, so their encoding must not change.
-
-// HashServerLines returns a hash of an upstream's configured servers, for its entity tag.
-func HashServerLines(servers []config.UpstreamServer) uint64 {
+// ServerLines returns a hash of an upstream's configured servers, for its entity tag.
+func ServerLines(servers []config.UpstreamServer) uint64 {
 	text := listHeader(len(servers))
 	for i := range servers {
 		s := &servers[i]
@@ -30,13 +29,17 @@ func HashServerLines(servers []config.UpstreamServer) uint64 {
 	return hashText(text)
 }
 
-func hashStrings(list ...string) uint64 {
+// Strings returns a hash of a list.
+func Strings(list ...string) uint64 {
 	text := listHeader(len(list))
 	for _, s := range list {
 		text = appendValues(text, s)
 	}
 	return hashText(text)
 }
+
+// Values returns a hash of strings, numbers and booleans.
+func Values(values ...any) uint64 { return hashText(appendValues(nil, values...)) }
 
 func listHeader(length int) []byte { return fmt.Appendf(nil, "[%d;", length) }
 
