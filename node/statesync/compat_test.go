@@ -8,13 +8,14 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/node/internal/stablehash"
 )
 
 // All versions must choose the same nodes to resolve a name, and accept each other's entity tags.
 func TestHashesMatchReleasedVersions(t *testing.T) {
 	t.Parallel()
-	cfg := parse(t, `http { resolver 10.0.0.53; upstream a { zone a 64k;
+	cfg := simnode.Parse(t, `http { resolver 10.0.0.53; upstream a { zone a 64k;
 		server 10.0.0.1;
 		server b.example:81 weight=5 max_conns=10 max_fails=3 fail_timeout=30s slow_start=9s backup down drain route=r resolve locality=z;
 		server c.example service=http resolve;

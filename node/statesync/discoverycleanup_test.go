@@ -9,20 +9,21 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/registry"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
 // reload activates a configuration.
 func (s *testCluster) reload(t *testing.T, n *testNode, conf string) {
 	t.Helper()
-	cfg := parseAt(t, s.dir+"/weir.conf", conf)
-	prepared, err := n.syncer.Balancer.Prepare(cfg)
+	cfg := simnode.ParseAt(t, s.Dir+"/weir.conf", conf)
+	prepared, err := n.Balancer.Prepare(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	prepared.Start()
-	n.conf = conf
-	n.syncer.SetDNSWatches(n.syncer.Balancer.DNSQueries())
+	n.Conf = conf
+	n.syncer.SetDNSWatches(n.Balancer.DNSQueries())
 	n.syncer.ApplyConfig(cfg)
 }
 
@@ -52,18 +53,18 @@ func TestUnusedItemsLeaveDespiteReloads(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
-		ns.SetHost("app.example", 60, subnet+"11")
-		ns.SetHost("old.example", 1, subnet+"11")
+		ns.SetHost("app.example", 60, simnode.Subnet+"11")
+		ns.SetHost("old.example", 1, simnode.Subnet+"11")
 		var consul registry.Server
 		consul.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("10.0.0.11:1")})
-		provider := "discovery consul { address " + serveHTTP(t, s.network.AddMachine(), &consul) + "; }"
+		provider := "discovery consul { address " + simnode.ServeHTTP(t, s.Network.AddMachine(), &consul) + "; }"
 		kept := "resolver " + ns.Addr + " ipv6=off search=example; upstream app { zone app; server app resolve; }"
 		removed := "upstream old { zone old; server old resolve; drain_removed 1h; } upstream web { zone web; server web discovery=consul; }"
-		n := s.startNode(t, 1, s.conf(1, 1, kept+removed)+provider)
+		n := s.startNode(t, 1, s.Conf(1, 1, kept+removed)+provider)
 		const all = "answer/app answer/old discovery/web found-name/ found-name/ removed-servers/old"
 		n.expectStored(t, unusedAnswerTTL, all)
 		for range 5 {
-			s.reload(t, n, s.conf(1, 1, kept)+provider)
+			s.reload(t, n, s.Conf(1, 1, kept)+provider)
 			n.expectStored(t, unusedAnswerTTL/5-time.Second, all)
 		}
 		n.expectStored(t, 3*cleanupInterval, "answer/app found-name/")
@@ -72,9 +73,9 @@ func TestUnusedItemsLeaveDespiteReloads(t *testing.T) {
 		}
 
 		ns.FailAll()
-		s.reload(t, n, s.conf(1, 1, kept+removed)+provider)
+		s.reload(t, n, s.Conf(1, 1, kept+removed)+provider)
 		time.Sleep(time.Second) // simulated
-		if peers := n.syncer.Balancer.PeersOf("old"); len(peers) > 0 {
+		if peers := n.Balancer.PeersOf("old"); len(peers) > 0 {
 			t.Errorf("the upstream has returned with %v", peers[0].Addr)
 		}
 	})
@@ -84,11 +85,11 @@ func TestStandaloneNodeDropsUnusedEndpoints(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
-		ns.SetHost("app.example", 300, subnet+"11")
+		ns.SetHost("app.example", 300, simnode.Subnet+"11")
 		n := s.startNode(t, 1, s.standaloneConf(ns, "ipv6=off nxdomain=keep", "app.example resolve"))
 		n.expectStored(t, time.Second, "discovery/app")
-		n.stop()
-		n = s.startNode(t, 1, s.standaloneConf(ns, "", subnet+"11"))
+		n.Stop()
+		n = s.startNode(t, 1, s.standaloneConf(ns, "", simnode.Subnet+"11"))
 		n.expectStored(t, unusedAnswerTTL-time.Second, "discovery/app")
 		n.expectStored(t, 2*cleanupInterval, "")
 	})
@@ -99,23 +100,23 @@ func TestAnswerStaysWhileOneNodeMayUseIt(t *testing.T) {
 	testtier.Slow(t)
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
-		ns.SetHost("app.example", 300, subnet+"11")
+		ns.SetHost("app.example", 300, simnode.Subnet+"11")
 		resolver := "resolver " + ns.Addr + " ipv6=off;"
 		const app = "upstream app { zone app; server app.example resolve; }"
 		const other = "upstream other { zone other; server app.example resolve; }"
-		const static = "upstream app { server " + subnet + "11; }"
+		const static = "upstream app { server " + simnode.Subnet + "11; }"
 		nodes := s.startThreeNodes(t, resolver+app+other)
 		nodes[1].expectStored(t, 5*time.Second, "answer/app answer/other")
-		s.reload(t, nodes[1], s.conf(1, 3, resolver+static))
-		s.reload(t, nodes[2], s.conf(2, 3, resolver+static+other))
-		nodes[3].stop()
+		s.reload(t, nodes[1], s.Conf(1, 3, resolver+static))
+		s.reload(t, nodes[2], s.Conf(2, 3, resolver+static+other))
+		nodes[3].Stop()
 		ns.FailAll()
 		nodes[1].expectStored(t, unusedAnswerTTL+2*cleanupInterval, "answer/app answer/other")
 
-		nodes[3] = s.startNode(t, 3, nodes[3].conf)
+		nodes[3] = s.startNode(t, 3, nodes[3].Conf)
 		nodes[3].awaitPeers(t, "11")
 		nodes[1].expectStored(t, (followerCleanupRounds+1)*cleanupInterval, "answer/app answer/other")
-		s.reload(t, nodes[3], s.conf(3, 3, resolver+static))
+		s.reload(t, nodes[3], s.Conf(3, 3, resolver+static))
 		nodes[1].expectStored(t, unusedAnswerTTL+2*cleanupInterval, "answer/other") // which n2 uses
 	})
 }

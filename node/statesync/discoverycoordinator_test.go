@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/lb"
 )
 
@@ -163,7 +164,7 @@ func TestStaleLocalDNSResultIsDropped(t *testing.T) {
 			return sameRecords(records, want)
 		}
 	}
-	eventually(t, "its own answer", holds(own))
+	simnode.Eventually(t, "its own answer", holds(own))
 	f.discoveryCoordinator.hasLeader = func() bool { return true }
 	f.reassignLookupRoles()
 	if !holds(committed)() {
@@ -172,7 +173,7 @@ func TestStaleLocalDNSResultIsDropped(t *testing.T) {
 	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
 	f.discoveryCoordinator.hasLeader = func() bool { return false }
 	f.reassignLookupRoles()
-	logged.wait(t, `(2: Server failure) in upstream "app", addresses known: 2`)
+	logged.Wait(t, `(2: Server failure) in upstream "app", addresses known: 2`)
 	if !holds(committed)() {
 		t.Error("what the node heard before is in force")
 	}
@@ -203,9 +204,9 @@ func TestLocalResultIsKeptUntilCommitted(t *testing.T) {
 		c := f.discoveryCoordinator
 		c.hasLeader = func() bool { return true }
 		for _, step := range steps {
-			raft := testState{state: &state.State{}}
-			raft.mustApply(t, &state.PutDNSAnswer{DNSQuery: q, Records: at(step.committed)})
-			c.committedState = func() *state.State { return raft.state }
+			raft := simnode.State{State: &state.State{}}
+			raft.MustApply(t, &state.PutDNSAnswer{DNSQuery: q, Records: at(step.committed)})
+			c.committedState = func() *state.State { return raft.State }
 			c.handoverTimeout = step.timeout
 			f.reassignLookupRoles()
 			if got, _ := f.activeRecords(watch); !sameRecords(got, at(step.want)) {
@@ -261,9 +262,9 @@ func TestDNSErrorIsLoggedOnce(t *testing.T) {
 
 // newLeaderlessSync returns the Syncer and log of a node that has a committed answer, no resolver role and no
 // leader.
-func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) (*Syncer, *output) {
+func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) (*Syncer, *simnode.Output) {
 	t.Helper()
-	logged := &output{}
+	logged := &simnode.Output{}
 	f := New(discovery.New(), errorlog.NewFuncLogger(errorlog.Notice, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(logged, message) }))
 	var err error
 	f.Balancer, err = lb.New(lb.Options{})
@@ -276,13 +277,13 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 			t.Error(err)
 		}
 	})
-	a := testState{state: &state.State{}}
-	a.mustApply(t, &state.PutDNSAnswer{DNSQuery: s, Records: records})
+	a := simnode.State{State: &state.State{}}
+	a.MustApply(t, &state.PutDNSAnswer{DNSQuery: s, Records: records})
 	f.discoveryCoordinator = &discoveryCoordinator{
 		selfID:            "c",
 		aliveNodeIDs:      func() []string { return []string{"a", "b"} },
 		currentNodeIDs:    func() []string { return []string{"a", "b"} },
-		committedState:    func() *state.State { return a.state },
+		committedState:    func() *state.State { return a.State },
 		hasLeader:         func() bool { return false },
 		lastLeaderSeen:    time.Now(),
 		leaderlessTimeout: 1,

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 )
 
 // awaitDNSProblem waits until the status of a node has a DNS problem with a text; for "", until it has none.
 func awaitDNSProblem(t *testing.T, n *testNode, text string) {
 	t.Helper()
-	eventually(t, "DNS problem "+text, func() bool {
+	simnode.Eventually(t, "DNS problem "+text, func() bool {
 		problems := n.syncer.DNSProblems()
 		return (text == "" && len(problems) == 0) || (text != "" && strings.Contains(strings.Join(problems, "\n"), text))
 	})
@@ -22,27 +23,27 @@ func awaitDNSProblem(t *testing.T, n *testNode, text string) {
 func TestDNSFailover(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
-		s.startBackends(t, "one", "two")
-		nodes, servers := startWithSeparateDNS(t, s, subnet+"11")
+		s.StartBackends(t, "one", "two")
+		nodes, servers := startWithSeparateDNS(t, s, simnode.Subnet+"11")
 		var failing []string
 		for i, ns := range servers[:2] {
 			ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
-			failing = append(failing, nodes[i].cluster.Config().Node)
+			failing = append(failing, nodes[i].Cluster.Config().Node)
 		}
 		slices.Sort(failing)
-		servers[2].SetHost("app.example", 1, subnet+"12")
+		servers[2].SetHost("app.example", 1, simnode.Subnet+"12")
 		for _, n := range nodes {
-			eventually(t, "the new address on "+n.url, func() bool { return n.get(t) == "200 OK two" })
+			simnode.Eventually(t, "the new address on "+n.URL, func() bool { return n.Get(t) == "200 OK two" })
 			awaitDNSProblem(t, n, "app: DNS lookup of app.example fails on "+strings.Join(failing, ", ")+": 2: Server failure")
 		}
 		for _, ns := range servers[:2] {
-			ns.SetHost("app.example", 1, subnet+"12")
+			ns.SetHost("app.example", 1, simnode.Subnet+"12")
 		}
 		for _, n := range nodes {
 			awaitDNSProblem(t, n, "")
 		}
 		c := nodes[2].syncer.discoveryCoordinator
-		eventually(t, "the third node stops resolving", func() bool { return c.role(c.view(), appQuery(), queryHash(appQuery())) == roleNone })
+		simnode.Eventually(t, "the third node stops resolving", func() bool { return c.role(c.view(), appQuery(), queryHash(appQuery())) == roleNone })
 	})
 }
 
@@ -51,22 +52,22 @@ func TestDNSFailover(t *testing.T) {
 func TestPartialDNSAnswerIsFollowed(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
-		s.startBackends(t, "one", "two")
+		s.StartBackends(t, "one", "two")
 		ns := s.startNameServer(t)
 		serve := func(addr string) {
 			ns.SetHost("app.example", 1, addr)
 			ns.On("app.example", "AAAA", dnstest.Response{Rcode: dnstest.ServerFailure})
 		}
-		ns.SetHost("app.example", 1, subnet+"11")
+		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		http := strings.Replace(resolvingUpstream(ns), " ipv6=off", "", 1)
-		n := s.startNode(t, 1, s.conf(1, 1, http))
-		eventually(t, "a committed answer", func() bool { _, ok := n.syncer.discoveryCoordinator.committedRecords(appQuery()); return ok })
-		serve(subnet + "11")
+		n := s.startNode(t, 1, s.Conf(1, 1, http))
+		simnode.Eventually(t, "a committed answer", func() bool { _, ok := n.syncer.discoveryCoordinator.committedRecords(appQuery()); return ok })
+		serve(simnode.Subnet + "11")
 		awaitDNSProblem(t, n, "fails on n1")
-		serve(subnet + "12")
-		eventually(t, "the new address", func() bool { return n.get(t) == "200 OK two" })
+		serve(simnode.Subnet + "12")
+		simnode.Eventually(t, "the new address", func() bool { return n.Get(t) == "200 OK two" })
 
-		single := s.startNode(t, 2, "pid "+s.dir+"/pid2; error_log stderr; events {} http { "+http+" }")
+		single := s.startNode(t, 2, "pid "+s.Dir+"/pid2; error_log stderr; events {} http { "+http+" }")
 		awaitDNSProblem(t, single, "app: DNS lookup of app.example fails: 2: Server failure")
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/internal/testing/testtier"
 )
 
@@ -21,7 +22,7 @@ func setTargets(ns *dnstest.Server, hosts ...int) {
 
 func setTargetAddrs(ns *dnstest.Server, hosts ...int) {
 	for _, host := range hosts {
-		ns.SetHost(fmt.Sprintf("t%d.example", host), 1, fmt.Sprint(subnet, host))
+		ns.SetHost(fmt.Sprintf("t%d.example", host), 1, fmt.Sprint(simnode.Subnet, host))
 	}
 }
 
@@ -36,7 +37,7 @@ func (l *testNode) keepPeers(t *testing.T, want int) {
 	t.Helper()
 	for range 30 {
 		time.Sleep(100 * time.Millisecond) // simulated
-		if got := len(l.syncer.Balancer.PeersOf("app")); got != want {
+		if got := len(l.Balancer.PeersOf("app")); got != want {
 			t.Fatalf("%d peers, want %d", got, want)
 		}
 	}
@@ -49,14 +50,14 @@ func (s *testCluster) upgrade(t *testing.T, old *testNode) *testNode {
 	if err := old.syncer.SaveLookupResults(&saved); err != nil {
 		t.Fatal(err)
 	}
-	old.stop()
+	old.Stop()
 	s.savedLookups = saved.Bytes()
-	return s.startNode(t, old.index, old.conf)
+	return s.startNode(t, old.Index, old.Conf)
 }
 
 func (s *testCluster) standaloneConf(ns *dnstest.Server, resolverParams, server string) string {
 	return fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %s %s;
-		upstream app { zone app 64k; server %s; } }`, s.dir, ns.Addr, resolverParams, server)
+		upstream app { zone app 64k; server %s; } }`, s.Dir, ns.Addr, resolverParams, server)
 }
 
 func TestNewLookupsKeepServersOfFailingTargets(t *testing.T) {
@@ -74,10 +75,10 @@ func TestNewLookupsKeepServersOfFailingTargets(t *testing.T) {
 			case "upgrade":
 				n = s.upgrade(t, s.upgrade(t, n))
 			case "restart":
-				n.stop()
-				n = s.startNode(t, 1, n.conf)
+				n.Stop()
+				n = s.startNode(t, 1, n.Conf)
 			case "reload":
-				queries := n.syncer.Balancer.DNSQueries()
+				queries := n.Balancer.DNSQueries()
 				queries[0].Timeout++ // other resolver settings start the lookups afresh
 				n.syncer.SetDNSWatches(queries)
 			}
@@ -99,14 +100,14 @@ func TestUpgradeKeepsServersOfFailingFamily(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
-		ns.SetHost("app.example", 1, subnet+"11", "2001:db8::1")
+		ns.SetHost("app.example", 1, simnode.Subnet+"11", "2001:db8::1")
 		n := s.startNode(t, 1, s.standaloneConf(ns, "", "app.example resolve"))
 		n.keepPeers(t, 2)
 		ns.On("app.example", "AAAA", dnstest.Response{Rcode: dnstest.ServerFailure})
 		n = s.upgrade(t, n)
 		n.keepPeers(t, 2)
 		ns.On("app.example", "AAAA", dnstest.Response{})
-		eventually(t, "one peer", func() bool { return len(n.syncer.Balancer.PeersOf("app")) == 1 })
+		simnode.Eventually(t, "one peer", func() bool { return len(n.Balancer.PeersOf("app")) == 1 })
 	})
 }
 
@@ -127,13 +128,13 @@ func TestClusterKeepsServersOfFailingTargets(t *testing.T) {
 			nodes[i].keepPeers(t, 3)
 		}
 		s.savedLookups = nil
-		late := s.startNode(t, 4, s.conf(4, 3, http))
+		late := s.startNode(t, 4, s.Conf(4, 3, http))
 		late.awaitPeers(t, "11 12 13")
 		setTargets(ns, 11, 12)
 		late.awaitPeers(t, "11 12")
 
 		for _, n := range nodes {
-			n.stop()
+			n.Stop()
 		}
 		setTargetAddrs(ns, 14)
 		setTargets(ns, 11, 12, 14)

@@ -2,7 +2,6 @@ package statesync
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -12,21 +11,14 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 )
-
-// startBackends starts backends that return their names, at host addresses 11 and up.
-func (s *testCluster) startBackends(t *testing.T, names ...string) {
-	t.Helper()
-	for i, name := range names {
-		serveHTTP(t, s.machines[11+i], http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("App", name) }))
-	}
-}
 
 // startNameServer starts a name server on a new machine.
 func (s *testCluster) startNameServer(t *testing.T) *dnstest.Server {
 	t.Helper()
-	m := s.network.AddMachine()
-	tcp := listenTCP(t, m, 53)
+	m := s.Network.AddMachine()
+	tcp := simnode.ListenTCP(t, m, 53)
 	udp, err := m.NewProcess().ListenPacket("udp", tcp.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -48,22 +40,22 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
-		s.startBackends(t, "one", "two")
-		ns.SetHost("app.example", 1, subnet+"11")
+		s.StartBackends(t, "one", "two")
+		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		var nodes []*testNode
 		for i := range 3 {
-			nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, resolvingUpstream(ns))))
+			nodes = append(nodes, s.startNode(t, i+1, s.Conf(i+1, 3, resolvingUpstream(ns))))
 		}
 		all := func(want string, nodes []*testNode) {
 			t.Helper()
 			for _, l := range nodes {
-				eventually(t, want+" on "+l.url, func() bool { return l.get(t) == want })
+				simnode.Eventually(t, want+" on "+l.URL, func() bool { return l.Get(t) == want })
 			}
 		}
 		all("200 OK one", nodes)
 		name := appQuery()
 		for _, l := range nodes {
-			eventually(t, "a committed answer", func() bool { _, ok := l.syncer.discoveryCoordinator.committedRecords(name); return ok })
+			simnode.Eventually(t, "a committed answer", func() bool { _, ok := l.syncer.discoveryCoordinator.committedRecords(name); return ok })
 		}
 		querying := func() (list []int) {
 			for i, l := range nodes {
@@ -73,15 +65,15 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 			}
 			return list
 		}
-		eventually(t, "two nodes that query DNS", func() bool { return len(querying()) == 2 })
-		ns.SetHost("app.example", 1, subnet+"12")
+		simnode.Eventually(t, "two nodes that query DNS", func() bool { return len(querying()) == 2 })
+		ns.SetHost("app.example", 1, simnode.Subnet+"12")
 		all("200 OK two", nodes)
 
 		first, _ := chooseResolverNodes(queryHash(name), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
-		i := slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.cluster.SelfID()) == first })
-		nodes[i].stop()
+		i := slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.Cluster.SelfID()) == first })
+		nodes[i].Stop()
 		rest := slices.Delete(slices.Clone(nodes), i, i+1)
-		ns.SetHost("app.example", 1, subnet+"11")
+		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		all("200 OK one", rest)
 	})
 }
@@ -94,17 +86,17 @@ func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes 
 		ns := s.startNameServer(t)
 		ns.SetHost("app.example", 1, addrs...)
 		servers = append(servers, ns)
-		nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, resolvingUpstream(ns))))
+		nodes = append(nodes, s.startNode(t, i+1, s.Conf(i+1, 3, resolvingUpstream(ns))))
 	}
 	for _, l := range nodes {
-		eventually(t, "a committed answer", func() bool {
+		simnode.Eventually(t, "a committed answer", func() bool {
 			_, ok := l.syncer.discoveryCoordinator.committedRecords(appQuery())
-			return ok && l.numAlive() == 3 && l.cluster.NumKnownNodes() == 3 // until then, no confirmation is needed
+			return ok && l.NumAlive() == 3 && l.Cluster.NumKnownNodes() == 3 // until then, no confirmation is needed
 		})
 	}
 	first, second := chooseResolverNodes(queryHash(appQuery()), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
 	at := func(id string) int {
-		return slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.cluster.SelfID()) == id })
+		return slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.Cluster.SelfID()) == id })
 	}
 	order := []int{at(first), at(second), 3 - at(first) - at(second)}
 	var sorted []*testNode
@@ -120,12 +112,12 @@ func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes 
 func TestDNSWithoutLeader(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
-		s.startBackends(t, "one", "two")
-		nodes, servers := startWithSeparateDNS(t, s, subnet+"11")
+		s.StartBackends(t, "one", "two")
+		nodes, servers := startWithSeparateDNS(t, s, simnode.Subnet+"11")
 		idle := nodes[2]
 		ns := servers[2]
-		ns.SetHost("app.example", 1, subnet+"12")
-		if got := idle.get(t); got != "200 OK one" {
+		ns.SetHost("app.example", 1, simnode.Subnet+"12")
+		if got := idle.Get(t); got != "200 OK one" {
 			t.Errorf("with a leader: %s", got)
 		}
 		c := idle.syncer.discoveryCoordinator
@@ -133,14 +125,14 @@ func TestDNSWithoutLeader(t *testing.T) {
 		c.leaderlessTimeout = 500 * time.Millisecond
 		c.mu.Unlock()
 		for _, l := range nodes[:2] {
-			l.stop()
+			l.Stop()
 		}
-		eventually(t, "its own answer", func() bool { return idle.get(t) == "200 OK two" })
+		simnode.Eventually(t, "its own answer", func() bool { return idle.Get(t) == "200 OK two" })
 		for _, l := range nodes[:2] {
-			s.startNode(t, l.index, l.conf)
+			s.startNode(t, l.Index, l.Conf)
 		}
-		eventually(t, "the committed answer", func() bool {
-			return idle.get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0
+		simnode.Eventually(t, "the committed answer", func() bool {
+			return idle.Get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0
 		})
 	})
 }
@@ -149,9 +141,9 @@ func TestDNSWithoutLeader(t *testing.T) {
 func TestStalePrimaryResolverIsOutvoted(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
-		nodes, servers := startWithSeparateDNS(t, s, subnet+"11", subnet+"12", subnet+"13")
+		nodes, servers := startWithSeparateDNS(t, s, simnode.Subnet+"11", simnode.Subnet+"12", simnode.Subnet+"13")
 		for _, ns := range servers[1:] {
-			ns.SetHost("app.example", 1, subnet+"14")
+			ns.SetHost("app.example", 1, simnode.Subnet+"14")
 		}
 		for _, n := range nodes {
 			n.awaitPeers(t, "14")
@@ -162,9 +154,9 @@ func TestStalePrimaryResolverIsOutvoted(t *testing.T) {
 // awaitPeers waits until the peers of the upstream "app" have the given host numbers.
 func (l *testNode) awaitPeers(t *testing.T, want string) {
 	t.Helper()
-	eventually(t, "the peers "+want, func() bool {
+	simnode.Eventually(t, "the peers "+want, func() bool {
 		var hosts []string
-		for _, p := range l.syncer.Balancer.PeersOf("app") {
+		for _, p := range l.Balancer.PeersOf("app") {
 			hosts = append(hosts, fmt.Sprint(p.Addr.AddrPort.Addr().As4()[3]))
 		}
 		return strings.Join(hosts, " ") == want
@@ -176,29 +168,29 @@ func TestStandaloneRestartKeepsDiscoveredServers(t *testing.T) {
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
 		conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off nxdomain=keep;
-		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.dir, ns.Addr)
-		ns.SetHost("app.example", 1, subnet+"11")
+		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.Dir, ns.Addr)
+		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		n := s.startNode(t, 1, conf)
 		n.awaitPeers(t, "11")
-		ns.SetHost("app.example", 1, subnet+"12")
+		ns.SetHost("app.example", 1, simnode.Subnet+"12")
 		n.awaitPeers(t, "12 11")
-		removed := n.syncer.Balancer.RemovedServers("app", appQuery().Question)
-		eventually(t, "the stored servers", func() bool {
+		removed := n.Balancer.RemovedServers("app", appQuery().Question)
+		simnode.Eventually(t, "the stored servers", func() bool {
 			stored, _ := n.syncer.endpoints.get(appQuery())
-			return len(stored) == 1 && stored[0].Addrs[0].String() == subnet+"12" && len(n.syncer.removedServerWrites()) == 0
+			return len(stored) == 1 && stored[0].Addrs[0].String() == simnode.Subnet+"12" && len(n.syncer.removedServerWrites()) == 0
 		})
-		n.stop()
+		n.Stop()
 
 		ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
 		n = s.startNode(t, 1, conf)
 		awaitDNSProblem(t, n, "Host not found")
 		n.awaitPeers(t, "12 11")
-		n.stop()
+		n.Stop()
 
-		ns.SetHost("app.example", 1, subnet+"13")
+		ns.SetHost("app.example", 1, simnode.Subnet+"13")
 		n = s.startNode(t, 1, conf)
 		n.awaitPeers(t, "13 11") // the node cannot know when 12 was removed
-		if got := n.syncer.Balancer.RemovedServers("app", appQuery().Question); !slices.Equal(got, removed) {
+		if got := n.Balancer.RemovedServers("app", appQuery().Question); !slices.Equal(got, removed) {
 			t.Errorf("removed servers: %v, want %v", got, removed)
 		}
 	})
@@ -209,14 +201,14 @@ func TestStandaloneNodeWithDrainRemovedStartsWithItsLastAnswer(t *testing.T) {
 	simulate(t, func(t *testing.T, s *testCluster) {
 		ns := s.startNameServer(t)
 		conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off;
-		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.dir, ns.Addr)
-		ns.SetHost("app.example", 1, subnet+"11")
+		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.Dir, ns.Addr)
+		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		n := s.startNode(t, 1, conf)
-		eventually(t, "the stored servers", func() bool {
+		simnode.Eventually(t, "the stored servers", func() bool {
 			stored, _ := n.syncer.endpoints.get(appQuery())
 			return len(stored) == 1
 		})
-		n.stop()
+		n.Stop()
 
 		ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
 		s.startNode(t, 1, conf).awaitPeers(t, "11")

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/registry"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -95,12 +96,12 @@ func TestEndpointsOnLateAndIsolatedNode(t *testing.T) {
 		nodes := map[int]*testNode{}
 		var shared, own registry.Server
 		start := func(i int, r *registry.Server) {
-			url := serveHTTP(t, s.network.AddMachine(), r)
-			nodes[i] = s.startNode(t, i, s.conf(i, 2, "upstream app { zone app; server web discovery=consul; }")+"discovery consul { address "+url+"; }")
+			url := simnode.ServeHTTP(t, s.Network.AddMachine(), r)
+			nodes[i] = s.startNode(t, i, s.Conf(i, 2, "upstream app { zone app; server web discovery=consul; }")+"discovery consul { address "+url+"; }")
 		}
 		has := func(i int, addr string) func() bool {
 			return func() bool {
-				peers := nodes[i].syncer.Balancer.Peers()
+				peers := nodes[i].Balancer.Peers()
 				return len(peers) == 1 && peers[0].Addr == addr
 			}
 		}
@@ -108,19 +109,19 @@ func TestEndpointsOnLateAndIsolatedNode(t *testing.T) {
 		own.SetCustomResponseHandler(http.NotFound)
 		start(1, &shared)
 		start(2, &shared)
-		eventually(t, "the first two nodes have the server", has(2, "127.0.0.1:1"))
+		simnode.Eventually(t, "the first two nodes have the server", has(2, "127.0.0.1:1"))
 		start(3, &own)
-		eventually(t, "the late node has the server", has(3, "127.0.0.1:1"))
+		simnode.Eventually(t, "the late node has the server", has(3, "127.0.0.1:1"))
 
 		c := nodes[3].syncer.discoveryCoordinator
 		c.mu.Lock()
 		c.leaderlessTimeout = 1
 		c.mu.Unlock()
-		nodes[1].stop()
-		nodes[2].stop()
+		nodes[1].Stop()
+		nodes[2].Stop()
 		own.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("127.0.0.1:2")})
 		own.SetCustomResponseHandler(nil)
-		eventually(t, "the isolated node follows its registry", has(3, "127.0.0.1:2"))
+		simnode.Eventually(t, "the isolated node follows its registry", has(3, "127.0.0.1:2"))
 	})
 }
 

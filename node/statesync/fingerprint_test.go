@@ -7,24 +7,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 )
-
-func parse(t *testing.T, text string) *config.Config {
-	t.Helper()
-	return parseAt(t, "/etc/weir/weir.conf", text)
-}
-
-func parseAt(t *testing.T, file, text string) *config.Config {
-	t.Helper()
-	cfg, err := config.Load(config.Options{
-		File: file, Hostname: "lb1", DefaultPort: 80,
-		ReadFile: func(string) ([]byte, error) { return []byte(text), nil },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cfg
-}
 
 func TestFingerprintNamesDifferences(t *testing.T) {
 	t.Parallel()
@@ -33,7 +17,7 @@ func TestFingerprintNamesDifferences(t *testing.T) {
 		stream { upstream a { server 10.0.0.4:53; } server { listen 53; proxy_pass a; } }`
 	const inCluster = " in the cluster block (changing it requires a restart or an upgrade)"
 	of := func(text string) *configFingerprint {
-		cfg := parse(t, text)
+		cfg := simnode.Parse(t, text)
 		return new(fingerprintOf(cfg, cfg.Cluster))
 	}
 	for _, c := range []struct{ from, to, want string }{
@@ -64,7 +48,7 @@ func TestFingerprintNamesDifferences(t *testing.T) {
 func TestSharedConfigurationsDoNotDrift(t *testing.T) {
 	t.Parallel()
 	of := func(http string, own *config.Config) uint64 {
-		cfg := parse(t, "http { "+http+" }")
+		cfg := simnode.Parse(t, "http { "+http+" }")
 		cfg.Own = own
 		return new(fingerprintOf(cfg, &config.Cluster{})).combinedHash()
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 )
 
 func TestUpgradeKeepsNameInFailingSearchDomain(t *testing.T) {
@@ -15,21 +16,21 @@ func TestUpgradeKeepsNameInFailingSearchDomain(t *testing.T) {
 	for _, omitted := range []string{"results", "found_names"} { // either is enough
 		simulate(t, func(t *testing.T, s *testCluster) {
 			ns := s.startNameServer(t)
-			ns.SetHost("app.staging.test", 1, subnet+"11")
-			ns.SetHost("app.test", 1, subnet+"12")
+			ns.SetHost("app.staging.test", 1, simnode.Subnet+"11")
+			ns.SetHost("app.test", 1, simnode.Subnet+"12")
 			conf := fmt.Sprintf(`pid %s/pid; error_log stderr; events {} http { access_log off; resolver %s ipv6=off search=staging.test,test;
-			upstream app { zone app 64k; server app resolve; } }`, s.dir, ns.Addr)
+			upstream app { zone app 64k; server app resolve; } }`, s.Dir, ns.Addr)
 			old := s.startNode(t, 1, conf)
 			old.awaitPeers(t, "11")
 			ns.On("app.staging.test", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
 			saved := saveLookupsWithout(t, old.syncer, omitted)
-			old.stop()
+			old.Stop()
 
 			s.savedLookups = saved
 			n := s.startNode(t, 1, conf)
 			time.Sleep(10 * time.Second) // simulated
-			for _, p := range n.syncer.Balancer.PeersOf("app") {
-				if p.Addr.AddrPort.Addr().String() != subnet+"11" {
+			for _, p := range n.Balancer.PeersOf("app") {
+				if p.Addr.AddrPort.Addr().String() != simnode.Subnet+"11" {
 					t.Errorf("without %s, the upstream has %v", omitted, p.Addr)
 				}
 			}

@@ -9,35 +9,36 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 )
 
 // numPeersWithReports returns for how many peers a node keeps other nodes' health reports. Nothing but the memory shows them.
 func (l *testNode) numPeersWithReports() int {
 	synctest.Wait()
-	checker := reflect.ValueOf(l.syncer.Balancer).Elem().FieldByName("healthChecker").Elem()
+	checker := reflect.ValueOf(l.Balancer).Elem().FieldByName("healthChecker").Elem()
 	return checker.FieldByName("receivedReports").FieldByName("reportsByPeer").Len()
 }
 
 func TestHealthReportsLeaveAndReturnWithPeer(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
-		s.startBackends(t, "one", "two")
+		s.StartBackends(t, "one", "two")
 		nodes := s.startThreeNodes(t, fmt.Sprintf(`upstream app { zone app 64k; server %[1]s11:8080; server %[1]s12:8080; health_check; }
-			server { listen 80; location / { proxy_pass http://app; } }`, subnet))
+			server { listen 80; location / { proxy_pass http://app; } }`, simnode.Subnet))
 		n := nodes[1]
 		awaitReports := func(want int) {
 			t.Helper()
-			eventually(t, fmt.Sprint("reports on ", want, " peers"), func() bool { return n.numPeersWithReports() == want })
+			simnode.Eventually(t, fmt.Sprint("reports on ", want, " peers"), func() bool { return n.numPeersWithReports() == want })
 		}
 		awaitReports(2)
 
 		// The first node loses the peer before the others do, so that their withdrawals come late.
-		id := overlay.ServerID("app", &config.ServerLine{Address: subnet + "12:8080"})
+		id := overlay.ServerID("app", &config.ServerLine{Address: simnode.Subnet + "12:8080"})
 		target := state.Target{Upstream: "app", ID: id, InConfig: true}
-		local := &testState{state: &state.State{}}
-		local.mustApply(t, &state.RemoveServer{Target: target})
-		withoutPeer, _, _ := new(overlay.Builder).Build(local.state)
+		local := &simnode.State{State: &state.State{}}
+		local.MustApply(t, &state.RemoveServer{Target: target})
+		withoutPeer, _, _ := new(overlay.Builder).Build(local.State)
 		setOverlay := func(remove bool) {
 			n.syncer.updateOverlay(func(w *overlayWriter) {
 				w.committed.Index++

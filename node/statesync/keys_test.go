@@ -5,30 +5,31 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 )
 
 // Rings are converted according to their keys' states.
 func TestKeyRingConversion(t *testing.T) {
 	t.Parallel()
-	a := testState{state: &state.State{}}
+	a := simnode.State{State: &state.State{}}
 	secret := func(n byte) state.Secret { return slices.Repeat(state.Secret{n}, 32) }
 	if keys, err := stickyKeys(nil, secret(9)); err != nil || keys == nil {
 		t.Error("no encryption key before the key ring exists", err)
 	}
 	for ring := state.StickyKeyRing; ring <= state.TLSTicketKeyRing; ring++ {
 		for n := range byte(4) {
-			a.mustApply(t, &state.CreateKey{Ring: ring, ID: uint16(n), Secret: secret(n)})
+			a.MustApply(t, &state.CreateKey{Ring: ring, ID: uint16(n), Secret: secret(n)})
 			if n < 3 {
-				a.mustApply(t, &state.ActivateKey{Ring: ring, ID: uint16(n)})
+				a.MustApply(t, &state.ActivateKey{Ring: ring, ID: uint16(n)})
 			}
 		}
 	}
-	keys, err := stickyKeys(a.state.KeyRing(state.StickyKeyRing), secret(9))
+	keys, err := stickyKeys(a.State.KeyRing(state.StickyKeyRing), secret(9))
 	if err != nil || keys == nil {
 		t.Error(err)
 	}
 	var order []byte
-	for _, k := range ticketKeys(a.state.KeyRing(state.TLSTicketKeyRing)) {
+	for _, k := range ticketKeys(a.State.KeyRing(state.TLSTicketKeyRing)) {
 		order = append(order, k[0])
 	}
 	if want := []byte{2, 1, 0, 3}; !slices.Equal(order, want) {

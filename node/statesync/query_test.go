@@ -29,10 +29,10 @@ func checkSessionQueries(t *testing.T, a, b *testNode) {
 	t.Helper()
 	for _, pair := range [][2]*testNode{{a, b}, {b, a}} {
 		owner, other := pair[0], pair[1]
-		session := oneSession(owner.url)
-		owner.syncer.Balancer.MergeSessions("sessions", session)
+		session := oneSession(owner.URL)
+		owner.Balancer.MergeSessions("sessions", session)
 		if _, ok := other.syncer.QuerySession(t.Context(), "sessions", session[0].Key); !ok {
-			t.Errorf("node %d does not find a session of node %d", other.index, owner.index)
+			t.Errorf("node %d does not find a session of node %d", other.Index, owner.Index)
 		}
 	}
 }
@@ -42,11 +42,11 @@ func TestQuerySessionBeforeGossipAnnounces(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		for _, n := range s.startThreeNodes(t, stickyLearnUpstream) {
-			n.stop()
+			n.Stop()
 		}
-		a := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), withDelayedGossip)
+		a := s.startNode(t, 1, s.Conf(1, 3, stickyLearnUpstream), withDelayedGossip)
 		a.syncer.clientPortsOpen.Store(false) // as if it were still starting, so that node 2 does not wait for it
-		b := s.startNode(t, 2, s.conf(2, 3, stickyLearnUpstream), withDelayedGossip)
+		b := s.startNode(t, 2, s.Conf(2, 3, stickyLearnUpstream), withDelayedGossip)
 		checkSessionQueries(t, a, b)
 	})
 }
@@ -58,8 +58,8 @@ func TestQuerySessionBeforeRegistration(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simulate(t, func(t *testing.T, s *testCluster) {
-				a := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), options...)
-				b := s.startNode(t, 2, s.conf(2, 3, stickyLearnUpstream), options...)
+				a := s.startNode(t, 1, s.Conf(1, 3, stickyLearnUpstream), options...)
+				b := s.startNode(t, 2, s.Conf(2, 3, stickyLearnUpstream), options...)
 				checkSessionQueries(t, a, b)
 			})
 		})

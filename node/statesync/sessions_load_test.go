@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/sticky"
@@ -54,7 +55,7 @@ func startSessionCluster(t *testing.T, h host.Host, nodes int) *sessionCluster {
 	for _, n := range w.nodes {
 		go n.gossip.JoinLoop(t.Context(), func() []string { return []string{w.nodes[0].gossip.Addr()} })
 	}
-	eventually(t, "all know each other", func() bool {
+	simnode.Eventually(t, "all know each other", func() bool {
 		return !slices.ContainsFunc(w.nodes, func(n *sessionNode) bool { return len(n.otherNodeIDs()) < nodes-1 })
 	})
 	return w
@@ -210,7 +211,7 @@ func (w *sessionCluster) waitSettled(below int) (lost int) {
 	before := -1
 	sample := time.NewTicker(300 * time.Millisecond)
 	defer sample.Stop()
-	eventually(w.t, "no more sessions come", func() bool {
+	simnode.Eventually(w.t, "no more sessions come", func() bool {
 		lost = 0
 		for _, n := range w.nodes {
 			if !n.dead {
@@ -240,7 +241,7 @@ func (w *sessionCluster) dropped() (sessions uint64) {
 func TestSessionsAtRate(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
-		w := startSessionCluster(t, s.machines[1].NewProcess().Host(), 5)
+		w := startSessionCluster(t, s.Machines[1].NewProcess().Host(), 5)
 		w.learn(5000, time.Second)
 		sure := w.count
 		w.learn(5000, time.Second)

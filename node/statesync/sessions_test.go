@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -40,7 +41,7 @@ type fakeNode struct {
 	*sessionSync
 	table     *sticky.Table
 	keys      *sticky.KeyRing
-	committed testState
+	committed simnode.State
 }
 
 func (c *fakeNode) SetStickyKeys(k *sticky.KeyRing) { c.keys = k }
@@ -73,10 +74,10 @@ func (w *fakeCluster) withLock(f func()) {
 
 // startNode starts or restarts a node.
 func (w *fakeCluster) startNode(ctx context.Context, id string) *fakeNode {
-	c := &fakeNode{committed: testState{state: &state.State{}}, table: sticky.NewTable(1<<20, time.Hour)}
+	c := &fakeNode{committed: simnode.State{State: &state.State{}}, table: sticky.NewTable(1<<20, time.Hour)}
 	c.sessionSync = &sessionSync{
 		localities: noLocalities,
-		selfID:     id, otherNodeIDs: func() []string { return w.others(id) }, balancer: c, committedState: func() *state.State { return c.committed.state },
+		selfID:     id, otherNodeIDs: func() []string { return w.others(id) }, balancer: c, committedState: func() *state.State { return c.committed.State },
 		nodeIDsNotInGossip:       func() []string { return nil },
 		deriveBootstrapStickyKey: func(*state.State) []byte { return nil },
 		sendSessions:             func(to []string, zone string, list []gossip.StickySession) error { return w.send(to, zone, list) },
@@ -353,7 +354,7 @@ func TestQueryKey(t *testing.T) {
 	}
 	w.withLock(func() { w.gone["node2"] = true })
 	create := &state.CreateKey{ID: 7, Secret: make(state.Secret, 32)}
-	w.nodes["node2"].committed.mustApply(t, create)
+	w.nodes["node2"].committed.MustApply(t, create)
 	if !a.QueryKey(t.Context(), 7) {
 		t.Error("QueryKey did not report a key that no live node has as unknown")
 	}
@@ -363,7 +364,7 @@ func TestQueryKey(t *testing.T) {
 	}
 	a.keys = nil
 	for range 2 { // one index past the other node's
-		a.committed.mustApply(t, &state.Batch{})
+		a.committed.MustApply(t, &state.Batch{})
 		if !a.QueryKey(t.Context(), 7) || a.keys != nil {
 			t.Error("a key was adopted from a node that is not ahead")
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/cluster"
@@ -31,7 +32,7 @@ func oneSession(id string) []sticky.Session {
 }
 
 func (l *testNode) hasSession(id string) bool {
-	_, known := l.syncer.Balancer.FindSession("sessions", sticky.SessionKeyOf([]byte(id)))
+	_, known := l.Balancer.FindSession("sessions", sticky.SessionKeyOf([]byte(id)))
 	return known
 }
 
@@ -48,11 +49,11 @@ type fakeSyncNode struct {
 // startFakeSyncNode starts a fakeSyncNode with the given node number, which calls answer for each sync request.
 func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(context.Context, *fakeSyncNode) (startupSyncResponse, error)) {
 	t.Helper()
-	secret, err := transport.ReadSecret(s.secret)
+	secret, err := transport.ReadSecret(s.Secret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := &fakeSyncNode{Listener: listenTCP(t, s.machines[number], 7947)}
+	i := &fakeSyncNode{Listener: simnode.ListenTCP(t, s.Machines[number], 7947)}
 	handlers := map[string]transport.Handler{rpcStartupSync: func(ctx context.Context, _ transport.RemoteNode, _ []byte) ([]byte, error) {
 		a, err := answer(ctx, i)
 		if err != nil {
@@ -66,7 +67,7 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.link, err = transport.Open(transport.Options{
-		Host:        s.machines[number].NewProcess().Host(),
+		Host:        s.Machines[number].NewProcess().Host(),
 		Listener:    i,
 		Identity:    transport.NewIdentity(),
 		Cluster:     "test",
@@ -104,7 +105,7 @@ func (i *fakeSyncNode) closeConns() {
 func (i *fakeSyncNode) pushSession(ctx context.Context, id string) (startupSyncResponse, error) {
 	list := toGossipSessions(oneSession(id))
 	list[0].Seen -= int64(time.Minute) // a new session is no sign of a transfer
-	_, err := i.link.Call(ctx, subnet+"1:7947", rpcPushSessions, gossip.EncodeSessions("sessions", list))
+	_, err := i.link.Call(ctx, simnode.Subnet+"1:7947", rpcPushSessions, gossip.EncodeSessions("sessions", list))
 	return startupSyncResponse{stickyKeyResponse: stickyKeyResponse{Index: 1}}, err
 }
 
@@ -119,7 +120,7 @@ func TestStartupSyncRetriesBrokenConnection(t *testing.T) {
 			}
 			return i.pushSession(ctx, "a")
 		})
-		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
+		n := s.startNode(t, 1, s.Conf(1, 2, stickyLearnUpstream))
 		if !n.hasSession("a") {
 			t.Errorf("node accepts clients without the session after %d sync requests", requests.Load())
 		}
@@ -134,7 +135,7 @@ func TestNodeWithoutVersionAndHashMappingIsTooOld(t *testing.T) {
 			i.statesNoVersion = true
 			return startupSyncResponse{Later: true}, nil
 		})
-		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
+		n := s.startNode(t, 1, s.Conf(1, 2, stickyLearnUpstream))
 		if reason := n.syncer.PortsClosedReason(); !strings.Contains(reason, "2:7947 is older than weir 0.3.0") {
 			t.Errorf("the reason for closed ports is %q", reason)
 		}
@@ -153,7 +154,7 @@ func TestStartupSyncWaitsWhileSessionsArrive(t *testing.T) {
 			}
 			return i.pushSession(ctx, "last")
 		})
-		if n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream)); !n.hasSession("last") {
+		if n := s.startNode(t, 1, s.Conf(1, 2, stickyLearnUpstream)); !n.hasSession("last") {
 			t.Error("node accepts clients before the last session has arrived")
 		}
 	})
@@ -171,7 +172,7 @@ func TestStartupSyncWaitsForAllWithoutGossip(t *testing.T) {
 			tick.Sleep(ctx, syncIdleTimeout/4)
 			return i.pushSession(ctx, "slow")
 		})
-		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
+		n := s.startNode(t, 1, s.Conf(1, 3, stickyLearnUpstream))
 		if !n.hasSession("slow") {
 			t.Error("node accepts clients before the slower node has responded")
 		}
@@ -184,21 +185,21 @@ func TestStartupSyncWithSlowLog(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		nodes := s.startThreeNodes(t, stickyLearnUpstream)
-		nodes[1].stop()
-		if err := os.RemoveAll(s.dir + "/data1/state/lkg.bin"); err != nil {
+		nodes[1].Stop()
+		if err := os.RemoveAll(s.Dir + "/data1/state/lkg.bin"); err != nil {
 			t.Fatal(err)
 		}
 		for _, l := range []*testNode{nodes[2], nodes[3]} {
-			l.syncer.Balancer.MergeSessions("sessions", oneSession("a"))
+			l.Balancer.MergeSessions("sessions", oneSession("a"))
 		}
-		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), func(o *cluster.Options) {
+		n := s.startNode(t, 1, s.Conf(1, 3, stickyLearnUpstream), func(o *cluster.Options) {
 			o.RaftStoreCheckCommand = func(string) (*exec.Cmd, error) {
 				tick.Sleep(t.Context(), syncIdleTimeout*3/2)
 				return exec.Command("/bin/sh", "-c", "exit 0"), nil
 			}
 		})
 		if !n.hasSession("a") {
-			t.Errorf("node accepts clients without the session, and sees %d other nodes", n.numAlive()-1)
+			t.Errorf("node accepts clients without the session, and sees %d other nodes", n.NumAlive()-1)
 		}
 	})
 }
@@ -213,8 +214,8 @@ func TestStartupSyncDeferredForever(t *testing.T) {
 		s.startFakeSyncNode(t, 2, func(context.Context, *fakeSyncNode) (startupSyncResponse, error) {
 			return startupSyncResponse{Later: true}, nil
 		})
-		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
-		if !strings.Contains(n.stderr.String(), notSyncedWarning) {
+		n := s.startNode(t, 1, s.Conf(1, 2, stickyLearnUpstream))
+		if !strings.Contains(n.Stderr.String(), notSyncedWarning) {
 			t.Error("log lacks the warning about the failed sync")
 		}
 	})
@@ -225,13 +226,13 @@ func TestStartupSyncWithOtherNodesDown(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		for i, l := range s.startThreeNodes(t, stickyLearnUpstream) {
-			l.stop()
-			if i == 1 && strings.Contains(l.stderr.String(), notSyncedWarning) {
-				t.Errorf("the first node of a new cluster misses others:\n%s", l.stderr)
+			l.Stop()
+			if i == 1 && strings.Contains(l.Stderr.String(), notSyncedWarning) {
+				t.Errorf("the first node of a new cluster misses others:\n%s", l.Stderr)
 			}
 		}
-		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
-		if log := n.stderr.String(); !strings.Contains(log, notSyncedWarning) || !strings.Contains(log, "the other nodes are down") {
+		n := s.startNode(t, 1, s.Conf(1, 3, stickyLearnUpstream))
+		if log := n.Stderr.String(); !strings.Contains(log, notSyncedWarning) || !strings.Contains(log, "the other nodes are down") {
 			t.Error("log lacks the warning about the failed sync, or its cause")
 		}
 	})
@@ -243,18 +244,18 @@ func TestStartupSyncRetriesInBackground(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {
 		nodes := s.startThreeNodes(t, stickyLearnUpstream)
-		nodes[1].stop()
-		nodes[3].stop()
+		nodes[1].Stop()
+		nodes[3].Stop()
 		other := nodes[2]
-		eventually(t, "it is alone", func() bool { return other.numAlive() == 1 })
+		simnode.Eventually(t, "it is alone", func() bool { return other.NumAlive() == 1 })
 		other.syncer.clientPortsOpen.Store(false) // makes it respond that it is not synced
-		other.syncer.Balancer.MergeSessions("sessions", oneSession("handed over"))
-		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
-		eventually(t, "gossip hands over", func() bool { return n.hasSession("handed over") })
-		other.syncer.Balancer.MergeSessions("sessions", oneSession("missed"))
+		other.Balancer.MergeSessions("sessions", oneSession("handed over"))
+		n := s.startNode(t, 1, s.Conf(1, 3, stickyLearnUpstream))
+		simnode.Eventually(t, "gossip hands over", func() bool { return n.hasSession("handed over") })
+		other.Balancer.MergeSessions("sessions", oneSession("missed"))
 		other.syncer.clientPortsOpen.Store(true)
-		eventually(t, "the retry fetches the missed session", func() bool { return n.hasSession("missed") })
-		n.stderr.wait(t, "cluster: fetched sticky sessions")
+		simnode.Eventually(t, "the retry fetches the missed session", func() bool { return n.hasSession("missed") })
+		n.Stderr.Wait(t, "cluster: fetched sticky sessions")
 	})
 }
 
@@ -265,7 +266,7 @@ func TestNewNodeFetchesHistory(t *testing.T) {
 	simulate(t, func(t *testing.T, s *testCluster) {
 		http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
 		var refused atomic.Bool
-		s.beforeOpen = func(c *cluster.Cluster) {
+		s.BeforeOpen = func(c *cluster.Cluster) {
 			c.HandleJSON("past", func(context.Context, string) (any, error) {
 				if refused.CompareAndSwap(false, true) {
 					return nil, errors.New("not yet")
@@ -273,20 +274,20 @@ func TestNewNodeFetchesHistory(t *testing.T) {
 				return c.Raft().History(), nil
 			})
 		}
-		first := s.startNode(t, 1, s.conf(1, 1, http))
-		s.beforeOpen = nil
-		eventually(t, "a cluster", func() bool { return first.cluster.NumKnownNodes() == 1 })
-		first.cluster.Raft().MergeHistory([]state.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]state.ServerChange, 1)}})
-		n := s.startNode(t, 2, s.conf(2, 2, http))
+		first := s.startNode(t, 1, s.Conf(1, 1, http))
+		s.BeforeOpen = nil
+		simnode.Eventually(t, "a cluster", func() bool { return first.Cluster.NumKnownNodes() == 1 })
+		first.Cluster.Raft().MergeHistory([]state.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]state.ServerChange, 1)}})
+		n := s.startNode(t, 2, s.Conf(2, 2, http))
 		add := &state.AddServer{
 			Target: state.Target{Upstream: "app", ID: 1},
 			Server: config.ServerLine{Address: "127.0.0.1:2", ServerParams: config.DefaultServerParams()},
 		}
-		if _, err := n.cluster.Raft().Propose(t.Context(), state.Command{Change: add}); err != nil {
+		if _, err := n.Cluster.Raft().Propose(t.Context(), state.Command{Change: add}); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "both changes", func() bool {
-			history := n.cluster.Raft().History()
+		simnode.Eventually(t, "both changes", func() bool {
+			history := n.Cluster.Raft().History()
 			return len(history) == 2 && history[0].Actor == "compacted"
 		})
 	})
