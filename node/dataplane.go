@@ -9,14 +9,16 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/poolsync"
 	"github.com/weir-lb/weir/node/process/replica"
 	"github.com/weir-lb/weir/node/statesync"
 )
 
-// dataPlane is the production Balancer. It combines package lb with cluster sync and the API.
+// dataPlane is the production Balancer. It combines package lb with cluster sync, discovery and the API.
 type dataPlane struct {
 	*lb.Balancer
 	syncer      *statesync.Syncer
+	pools       *poolsync.Service
 	api         *api.Server
 	replication *replica.Replicator
 	startTime   time.Time
@@ -29,12 +31,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	resolver := discovery.New()
 	resolver.SetTasks(o.Tasks)
 	resolver.SetHost(o.Host)
-	syncer := statesync.New(resolver, o.Log)
-	syncer.ServiceRegistries.Tasks = o.Tasks
-	syncer.ServiceRegistries.Host = o.Host
-	if o.ReadFile != nil {
-		syncer.ServiceRegistries.ReadFile = o.ReadFile
-	}
+	syncer := statesync.New(o.Log)
 	apiServer := &api.Server{Resolver: resolver, Version: o.Version}
 	replication := replica.New(replica.Options{Admin: apiServer, MaxAPIBodyBytes: apiServer.MaxBodyBytes, Log: o.Log, Tasks: o.Tasks})
 	acme := &acmeClient{host: o.Host, readFile: o.ReadFile}
@@ -47,19 +44,36 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 		options.ClusterSync = syncer
 		options.LastFaultAt = syncer.LastFaultAt
 	}
-	var err error
-	syncer.Balancer, err = lb.New(options)
+	balancer, err := lb.New(options)
 	if err != nil {
 		return nil, err
 	}
-	apiServer.Balancer = syncer.Balancer
-	replication.Balancer = syncer.Balancer
-	return &dataPlane{Balancer: syncer.Balancer, syncer: syncer, api: apiServer, replication: replication, startTime: time.Now(), acme: acme}, nil
+	pools := poolsync.New(poolsync.Options{
+		Balancer: balancer,
+		Resolver: resolver,
+		Log:      o.Log,
+		Host:     o.Host,
+		Tasks:    o.Tasks,
+		ReadFile: o.ReadFile,
+	})
+	syncer.Balancer = balancer
+	syncer.Pools = pools
+	apiServer.Balancer = balancer
+	replication.Balancer = balancer
+	return &dataPlane{
+		Balancer:    balancer,
+		syncer:      syncer,
+		pools:       pools,
+		api:         apiServer,
+		replication: replication,
+		startTime:   time.Now(),
+		acme:        acme,
+	}, nil
 }
 
 // Prepare implements Balancer.
 func (d *dataPlane) Prepare(cfg *config.Config) (Generation, error) {
-	if err := d.syncer.CheckProviders(cfg); err != nil {
+	if err := d.pools.CheckProviders(cfg); err != nil {
 		return nil, err
 	}
 	activateACME, err := d.acme.prepare(cfg)
@@ -72,7 +86,7 @@ func (d *dataPlane) Prepare(cfg *config.Config) (Generation, error) {
 	}
 	g := &preparedGeneration{PreparedConfig: p, cfg: cfg, dataPlane: d, activateACME: activateACME, stopPreResolve: func() {}}
 	if d.HasConfig() {
-		g.stopPreResolve = d.syncer.PreResolve(p)
+		g.stopPreResolve = d.pools.PreResolve(p)
 	}
 	return g, nil
 }
@@ -80,12 +94,12 @@ func (d *dataPlane) Prepare(cfg *config.Config) (Generation, error) {
 // Check implements Balancer.
 func (d *dataPlane) Check(cfg *config.Config) error {
 	_, acmeErr := d.acme.prepare(cfg)
-	return errors.Join(d.syncer.CheckProviders(cfg), acmeErr, d.Balancer.Check(cfg))
+	return errors.Join(d.pools.CheckProviders(cfg), acmeErr, d.Balancer.Check(cfg))
 }
 
 // Close implements Balancer.
 func (d *dataPlane) Close() error {
-	d.syncer.Close()
+	d.pools.Close()
 	return errors.Join(d.Balancer.Close(), d.replication.Close())
 }
 
@@ -101,14 +115,14 @@ type preparedGeneration struct {
 // Start implements Generation.
 func (g *preparedGeneration) Start() (retired <-chan struct{}) {
 	if !g.dataPlane.HasConfig() { // the first configuration was prepared before the cluster's stored DNS answers were loaded, so supply them now
-		g.dataPlane.syncer.FillCommittedDNSAnswers(g.PreparedConfig)
+		g.dataPlane.pools.FillCommittedDNSAnswers(g.PreparedConfig)
 	}
 	if g.dataPlane.certs != nil {
 		g.dataPlane.certs.KeepPreviousCertificates(g.cfg)
 	}
 	retired = g.PreparedConfig.Start()
 	g.activateACME()
-	g.dataPlane.syncer.SetDNSWatches(g.dataPlane.DNSQueries())
+	g.dataPlane.pools.SetDNSWatches(g.dataPlane.DNSQueries())
 	g.stopPreResolve()
 	return retired
 }

@@ -14,7 +14,8 @@
 //	transport   authenticated node-to-node RPC
 //	vip         virtual IPs, and the addresses on the loopback interface
 //	bgp         announces addresses to routers
-//	statesync   moves state between the balancer and Raft, gossip and DNS
+//	statesync   moves state between the balancer and the cluster
+//	poolsync    keeps upstreams in step with DNS, Consul and Kubernetes, and equal on all nodes
 //	setup       the files and the token of "weir cluster init" and "weir cluster join"
 //	bundle      a configuration packed with the files that it names
 //	ingress     translates Kubernetes Ingresses into http and stream blocks

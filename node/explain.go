@@ -4,7 +4,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
-	"github.com/weir-lb/weir/node/statesync"
+	"github.com/weir-lb/weir/node/poolsync"
 )
 
 // Explain returns the steps that a request would take through the configuration file, without any runtime state. It starts
@@ -21,9 +21,8 @@ func Explain(o Options, query lifecycle.ExplainRequest) ([]string, error) {
 	resolver := discovery.New()
 	resolver.SetHost(o.Host)
 	q.SupplyDNSAnswers = func(p *lb.PreparedConfig) {
-		syncer := statesync.New(resolver, nil)
-		syncer.ServiceRegistries.Host = o.Host
-		stop := syncer.PreResolve(p)
+		pools := poolsync.New(poolsync.Options{Resolver: resolver, Host: o.Host})
+		stop := pools.PreResolve(p)
 		stop()
 	}
 	return lb.Explain(lb.Options{Host: o.Host, Version: o.Version, Resolver: resolver}, cfg, q)

@@ -74,7 +74,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 	env := a.Env
 	cluster := n.cluster
 	balancer := plane.Balancer
-	a.Servers = servers.New(env, cluster, n.syncer, balancer, a.Writer)
+	a.Servers = servers.New(env, servers.Options{Cluster: cluster, Syncer: n.syncer, Pools: n.pools, Balancer: balancer, Writer: a.Writer})
 	a.Certs = certs.New(env, cluster, balancer, a.Writer)
 	plane.certs = a.Certs
 	plane.replication.SetOldProcess(n.oldProc.PID())
@@ -85,6 +85,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		Env:        env,
 		Cluster:    cluster,
 		Syncer:     n.syncer,
+		Pools:      n.pools,
 		Balancer:   balancer,
 		Servers:    a.Servers,
 		Members:    membership,

@@ -48,8 +48,7 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 		Traffic:      plane,
 		Version:      n.opts.Version,
 	})
-	n.syncer.LocalProvider = n.ingress.Endpoints()
-	n.syncer.LocalProviderName = ingress.ProviderName
+	n.pools.SetLocalProvider(ingress.ProviderName, n.ingress.Endpoints())
 	if n.cluster.Config() == nil {
 		return []admin.Feature{n.ingress}
 	}

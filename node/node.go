@@ -22,6 +22,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
+	"github.com/weir-lb/weir/node/poolsync"
 	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/process/privsep"
 	"github.com/weir-lb/weir/node/process/upgrade"
@@ -40,8 +41,9 @@ type Node struct {
 	controlSocket           *control.Socket // nil without a control socket
 	socketBesidePIDFile     *control.Socket // controlSocket, a second socket for viewerGroup, or nil
 	viewerGroup             control.ViewerGroup
-	cluster                 *cluster.Cluster // this field, syncer, admin and apiPort are nil if Options.NewBalancer supplied a custom balancer
+	cluster                 *cluster.Cluster // this field, syncer, pools, admin and apiPort are nil with a custom Options.NewBalancer
 	syncer                  *statesync.Syncer
+	pools                   *poolsync.Service
 	admin                   *api.Admin
 	apiPort                 *apiport.Server
 	loopback                *vip.Loopback                    // nil without addresses for it

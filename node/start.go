@@ -209,6 +209,7 @@ func (n *Node) startCluster() error {
 	}
 	log := n.logger.errorLogger()
 	n.syncer = plane.syncer
+	n.pools = plane.pools
 	n.cluster = cluster.New(cluster.Options{
 		Version:                    n.opts.Version,
 		StartupResources:           n.clusterResources,
@@ -228,6 +229,7 @@ func (n *Node) startCluster() error {
 	})
 	n.cluster.SetSharedConfigBlock(n.cfg.Shared)
 	n.syncer.Attach(n.cluster)
+	n.pools.Attach(n.cluster, n.syncer)
 	if n.cluster.Config() == nil && n.oldProc == nil { // the ports open with the first configuration
 		n.cluster.ReportPortsListen()
 	}
@@ -264,6 +266,7 @@ func (n *Node) startCluster() error {
 func (n *Node) passConfigToCluster(cfg *config.Config) {
 	if n.syncer != nil {
 		n.syncer.ApplyConfig(cfg)
+		n.pools.ApplyConfig(cfg)
 		n.cluster.SetSharedConfigBlock(cfg.Shared)
 		for _, feature := range admin.FeaturesOf[admin.ConfigListener](n.admin.Env) {
 			feature.ConfigChanged(cfg)

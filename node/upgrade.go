@@ -205,7 +205,7 @@ func (l *mainLoop) WriteRuntimeChanges(w io.Writer) error {
 }
 
 // WriteLookupResults implements upgrade.Node.
-func (l *mainLoop) WriteLookupResults(w io.Writer) error { return l.syncer.SaveLookupResults(w) }
+func (l *mainLoop) WriteLookupResults(w io.Writer) error { return l.pools.SaveLookupResults(w) }
 
 // WriteVirtualIPs implements upgrade.Node.
 func (l *mainLoop) WriteVirtualIPs(w io.Writer) error {
@@ -371,7 +371,7 @@ func (n *Node) awaitOldProcessResources() error {
 
 // loadOldProcessLookupResults loads the discovered servers that the old process of an upgrade has sent, if any.
 func (n *Node) loadOldProcessLookupResults() {
-	if err := n.syncer.LoadLookupResults(n.oldProcessLookupResults); err != nil {
+	if err := n.pools.LoadLookupResults(n.oldProcessLookupResults); err != nil {
 		n.logger.logf(errorlog.Warn, "upgrade: failed to read the old process's discovered servers, using the committed ones: %s", err)
 	}
 	n.oldProcessLookupResults = nil

@@ -15,8 +15,13 @@ var forbiddenDependencies = []struct {
 }{
 	{
 		packages:  []string{"node/admin"},
-		forbidden: []string{"lb/...", "consensus/...", "node/cluster", "node/statesync"},
+		forbidden: []string{"lb/...", "consensus/...", "node/cluster", "node/poolsync", "node/statesync"},
 		reason:    "every feature would compile it again",
+	},
+	{
+		packages:  []string{"node/poolsync"},
+		forbidden: []string{"node/cluster", "node/statesync", "node/failover/..."},
+		reason:    "discovery declares what it needs of the node in its dependencies.go",
 	},
 }
 

@@ -50,7 +50,7 @@ func packageLayers() [][]string {
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
 		{"node/failover/reach"},
-		{"config/tools/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
+		{"config/tools/configtest", "lb/lbtest", "node/ingress", "node/poolsync", "node/statesync"},
 		{"node/failover", "node/failover/localcheck", "node/failover/portcheck", "node/ingress/ingresscontroller"},
 		{"node/failover/handover"},
 		{anyFeature},
@@ -142,6 +142,7 @@ func checkImportLayers(t *testing.T, h repository) {
 func importViolation(dir, to string, from int, levels map[string]int) string {
 	cluster := []string{"gossip", "consensus", "consensus/state", "discovery", "discovery/dnstest", "api", "node"}
 	basics := []string{"internal/ascii", "internal/host", "internal/retry", "internal/sustained", "internal/task", "internal/tick"}
+	components := []string{"node/cluster", "node/poolsync", "node/statesync"}
 	allowed, limited := importAllowlists()[dir]
 	switch {
 	case isSupportPackage(dir), isSupportPackage(to) && dir == "lb/lbtest": // lbtest is test support too
@@ -150,7 +151,7 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return "it is only for examples and tests"
 	case strings.HasPrefix(to, "cmd/") && !strings.HasPrefix(dir, "cmd/"):
 		return "only commands may import cmd; move what they share below internal"
-	case (isFeaturePackage(dir) || dir == "node/monitor" || dir == "api") && (to == "node/cluster" || to == "node/statesync"):
+	case (isFeaturePackage(dir) || dir == "node/monitor" || dir == "api") && slices.Contains(components, to):
 		return `a feature declares the methods that it uses; see "Add a feature" in CONTRIBUTING.md`
 	case from == levels[anyFeature] && levels[to] == from:
 		return ""

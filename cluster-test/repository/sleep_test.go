@@ -70,7 +70,7 @@ func findSleeps(files []*ast.File) map[token.Pos]string {
 
 // findBubbles returns the names of the functions that run a function argument under synctest.
 func findBubbles(funcs []*ast.FuncDecl) map[string]bool {
-	bubbles := map[string]bool{"synctest.Test": true, "simhost.Test": true, "nodetest.Run": true}
+	bubbles := map[string]bool{"synctest.Test": true, "simhost.Test": true, "simnode.Test": true, "nodetest.Run": true}
 	takesFunc := func(p *ast.Field) bool { _, ok := p.Type.(*ast.FuncType); return ok }
 	for known := 0; known < len(bubbles); {
 		known = len(bubbles)

@@ -45,11 +45,15 @@ type clusterAPI interface {
 	State() *state.State
 }
 
+// poolsAPI is the part of poolsync.Service that the feature uses.
+type poolsAPI interface {
+	DNSProblems() []string
+}
+
 // syncerAPI is the part of statesync.Syncer that the feature uses.
 type syncerAPI interface {
 	AwaitsFirstVersion() bool
 	ConfigDiffs() map[string]string
-	DNSProblems() []string
 	PortsClosedReason() string
 }
 

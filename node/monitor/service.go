@@ -38,6 +38,7 @@ type Options struct {
 	Env      *admin.Env
 	Cluster  clusterAPI
 	Syncer   syncerAPI
+	Pools    poolsAPI
 	Balancer balancerAPI
 	Servers  *servers.Service
 	Members  *members.Service
@@ -53,6 +54,7 @@ type Service struct {
 	env      *admin.Env
 	cluster  clusterAPI
 	syncer   syncerAPI
+	pools    poolsAPI
 	balancer balancerAPI
 	opts     Options
 	observer observer
@@ -85,7 +87,7 @@ type Service struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(o Options) *Service {
 	env := o.Env
-	svc := &Service{env: env, cluster: o.Cluster, syncer: o.Syncer, balancer: o.Balancer, opts: o}
+	svc := &Service{env: env, cluster: o.Cluster, syncer: o.Syncer, pools: o.Pools, balancer: o.Balancer, opts: o}
 	svc.observer.svc = svc
 	svc.observer.logged = problemLog{}
 	svc.upstreams = upstreamWatch{take: svc.balancer.TakeUpstreamActivity, statesOf: svc.peerStates}

@@ -14,7 +14,7 @@ import (
 func (svc *Service) Status() Status {
 	out := svc.LocalStatus()
 	out.Certificates, out.PendingCertificates = splitServedAndPending(svc.opts.Certs.ConfiguredCertificates())
-	out.DNSProblems = svc.syncer.DNSProblems()
+	out.DNSProblems = svc.pools.DNSProblems()
 	out.Upstreams = new(svc.opts.Servers.Counts())
 	out.Checks = svc.healthCheckSummary()
 	out.KeyRings = svc.opts.Members.KeyRings()

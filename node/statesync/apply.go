@@ -25,7 +25,7 @@ func (f *Syncer) OnState(s *state.State) {
 }
 
 func (f *Syncer) applyState(s *state.State) {
-	f.loadFoundNames()
+	f.Pools.LoadFoundNames()
 	next, changed, err := f.overlayBuilder.Build(s)
 	if changed {
 		f.updateOverlay(func(w *overlayWriter) { w.committed = next })
@@ -38,7 +38,7 @@ func (f *Syncer) applyState(s *state.State) {
 	documentsChanged := !s.DocumentsUnchangedSince(f.lastAppliedKeyvalState)
 	f.applyKeyvals(s)
 	if f.overlayBuilder.DNSAnswersChanged(s) || documentsChanged {
-		f.reassignLookupRoles()
+		f.Pools.ReassignLookupRoles()
 	}
 }
 

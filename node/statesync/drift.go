@@ -17,7 +17,7 @@ import (
 )
 
 // recordKindConfigHash is the gossip record, with key 0, in which each node publishes the hash of its configuration.
-// The kind gossip.MinCustomRecordKind is retired and must not be reused.
+// The kind gossip.MinCustomRecordKind is retired and must not be reused, and package poolsync has the one after it.
 const recordKindConfigHash = gossip.MinCustomRecordKind + 2
 
 // rpcDirectiveHashes is the RPC method that returns a node's configFingerprint.
@@ -56,7 +56,9 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	own := fingerprintOf(cfg, f.cluster.Config()) // use the cluster block from startup; a reload does not change it
 	record := own.gossipRecordValue()
 	f.setLocalFingerprint(own, record, cfg.Shared != nil && cfg.Own == nil)
-	f.putGossipRecord(recordKindConfigHash, 0, record)
+	if g := f.cluster.Gossip(); g != nil {
+		_ = g.PutRecord(recordKindConfigHash, 0, record) // PutRecord fails only for oversized values
+	}
 }
 
 func (f *Syncer) setLocalFingerprint(own configFingerprint, record []byte, awaitsFirstVersion bool) {
@@ -168,6 +170,12 @@ func (f *Syncer) newConfigComparison(id string) configComparison {
 	defer f.driftMu.Unlock()
 	d := &f.configDrift
 	return configComparison{own: d.localFingerprint, ownRecord: d.localRecord, other: d.publishedByNode[id]}
+}
+
+// HasSameConfig reports whether the last configuration that a node has published is the active one of this node.
+func (f *Syncer) HasSameConfig(id string) bool {
+	c := f.newConfigComparison(id)
+	return c.other.isComparable() && bytes.Equal(c.ownRecord, c.other.value)
 }
 
 // compareConfig compares a node's configuration with this node's and logs when the result changes.

@@ -60,7 +60,7 @@ func TestSharedConfigurationsDoNotDrift(t *testing.T) {
 // A node is upgraded to a version with other rules, and rolled back. Records of its previous process arrive late.
 func TestOnlyHashesOfSameVersionAreCompared(t *testing.T) {
 	t.Parallel()
-	f := New(nil, nil)
+	f := New(nil)
 	own := f.ConfigHash()
 	for i, step := range []struct {
 		boot    uint64

@@ -5,12 +5,10 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/simnode"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/poolsync"
 )
 
-type testCluster struct {
-	*simnode.Cluster
-	savedLookups []byte // for the next node, as in an upgrade
-}
+type testCluster struct{ *simnode.Cluster }
 
 // simulate runs a test on fake time.
 func simulate(t *testing.T, test func(t *testing.T, s *testCluster)) {
@@ -27,17 +25,17 @@ type testNode struct {
 func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...func(*cluster.Options)) *testNode {
 	t.Helper()
 	n := s.NewNode(t, i, conf)
-	syncer := New(n.Resolver, n.Log)
-	syncer.ServiceRegistries.Host = n.Host
+	syncer := New(n.Log)
 	n.Prepare(t, syncer, options...)
+	pools := poolsync.New(poolsync.Options{Balancer: n.Balancer, Resolver: n.Resolver, Log: n.Log, Host: n.Host})
 	syncer.Balancer = n.Balancer
+	syncer.Pools = pools
 	syncer.Attach(n.Cluster)
-	if err := syncer.LoadLookupResults(s.savedLookups); err != nil {
-		t.Fatal(err)
-	}
-	n.Start(t, syncer.Close)
-	syncer.SetDNSWatches(n.Balancer.DNSQueries())
+	pools.Attach(n.Cluster, syncer)
+	n.Start(t, pools.Close)
+	pools.SetDNSWatches(n.Balancer.DNSQueries())
 	syncer.ApplyConfig(n.Config)
+	pools.ApplyConfig(n.Config)
 	<-syncer.StartupSync()
 	return &testNode{Node: n, syncer: syncer}
 }

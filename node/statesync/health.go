@@ -150,7 +150,7 @@ func (f *Syncer) OnMembers(members []gossip.Member) {
 	if hasNewNode := f.liveNodes.set(withSessions); hasNewNode {
 		f.newSessions.resume()
 	}
-	f.discoveryCoordinator.wake()
+	f.Pools.OnMembersChanged()
 	f.CheckServiceNow() // a node that has become impaired waits only briefly for the probe results of its successors
 }
 

@@ -9,22 +9,6 @@ import (
 	"github.com/weir-lb/weir/node/capability"
 )
 
-func TestImpairedNodeDoesNotResolveForTheCluster(t *testing.T) {
-	t.Parallel()
-	simulate(t, func(t *testing.T, s *testCluster) {
-		setMissing := s.SimulateMissingVersion()
-		s.StartBackends(t, "one", "two")
-		nodes, servers := startWithSeparateDNS(t, s, simnode.Subnet+"11")
-		setMissing(nodes[0].Node, true)
-		for _, ns := range servers[1:] {
-			ns.SetHost("app.example", 1, simnode.Subnet+"12")
-		}
-		for _, n := range nodes {
-			simnode.Eventually(t, "the answer of the other nodes", func() bool { return n.Get(t) == "200 OK two" })
-		}
-	})
-}
-
 func TestImpairedNodeGivesUpTrafficAndLeadership(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, s *testCluster) {

@@ -27,7 +27,7 @@ func (f *Syncer) updateOverlay(change func(*overlayWriter)) {
 	if err := f.overlayWriter.update(change, f.Balancer.SetUpstreamOverlay); err != nil {
 		f.log.Logf(errorlog.Alert, 0, "cluster: cannot apply runtime upstream changes: %v", err)
 	}
-	f.SetDNSWatches(f.Balancer.DNSQueries())
+	f.Pools.SetDNSWatches(f.Balancer.DNSQueries())
 }
 
 func (w *overlayWriter) update(change func(*overlayWriter), apply func(upstream.Overlay) error) error {

@@ -274,6 +274,9 @@ func (f *Syncer) OpenClientPorts() {
 	f.cluster.AwaitReadinessBroadcast()
 }
 
+// ClientPortsOpen reports whether OpenClientPorts has opened the client ports.
+func (f *Syncer) ClientPortsOpen() bool { return f.clientPortsOpen.Load() }
+
 // PortsClosedReason returns why the client ports are closed, or "" if they are open.
 func (f *Syncer) PortsClosedReason() string {
 	if why := f.cluster.RejectionReason(); why != "" {

@@ -1,41 +1,30 @@
-// Package statesync moves state between the balancer and the cluster. No other package knows both sides.
+// Package statesync moves state between the balancer and the cluster. Package poolsync does the same for discovered servers.
 //
 //	state                     carried by        file
 //	upstream edits, keyvals   Raft              apply.go
 //	sticky and ticket keys    Raft              keys.go
-//	discovered servers        Raft              discoverywatch.go, discoverycoordinator.go, discoveryproposal.go, endpoints.go
-//	servers of drain_removed  Raft              removedservers.go
-//	search domains of names   Raft              foundnames.go
-//	use of stored answers     RPC               discoveryuse.go, discoverycleanup.go
-//	endpoints of Ingresses    nothing           localdiscovery.go
-//	failed lookups            gossip            discoveryfailure.go
 //	reachable upstreams       gossip            service.go and package reach
 //	health reports            gossip            health.go
 //	sessions, limit counts    gossip and RPC    sessions.go, newsessions.go, rebalance.go
 //	configuration hashes      gossip and RPC    drift.go, fingerprint.go
 //
 // A clustered node fetches sessions and keys before it opens its client ports; see startup.go. A standalone node uses
-// only the Raft state and resolves all names by itself.
+// only the Raft state.
 package statesync
 
 import (
 	"context"
 	"math"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/reach"
 	"github.com/weir-lb/weir/node/failover/readiness"
@@ -43,24 +32,17 @@ import (
 	"github.com/weir-lb/weir/node/transport"
 )
 
-// Syncer connects a balancer to service discovery and to the cluster. It implements lb.ClusterSync and cluster.Observer.
+// Syncer connects a balancer to the cluster. It implements lb.ClusterSync and cluster.Observer.
 type Syncer struct {
 	Balancer           *lb.Balancer       // must be set before Attach
+	Pools              poolsAPI           // must be set before the cluster is opened
 	SharedConfigWaiter SharedConfigWaiter // may be nil; must be set before the cluster is opened
-	ServiceRegistries  discovery.Registries
-	// LocalProvider, if set, answers the queries for the discovery block LocalProviderName. Each node uses its own answers, which
-	// are neither stored nor shared.
-	LocalProvider     discovery.Provider
-	LocalProviderName string
 
 	// oldProcessHashesByAddress is set by LoadHashOrigin.
 	oldProcessHashesByAddress bool
 
-	resolver             *discovery.Resolver
-	log                  *errorlog.Logger
-	cluster              *cluster.Cluster
-	discoveryCoordinator *discoveryCoordinator // nil on a standalone node
-	endpoints            *endpointStore        // nil until Attach
+	log     *errorlog.Logger
+	cluster *cluster.Cluster
 
 	*sessionSync // nil on a standalone node
 
@@ -87,35 +69,25 @@ type Syncer struct {
 
 	driftMu     task.SlowMutex
 	configDrift configDrift
-
-	watchMu task.SlowMutex // serializes starting and stopping DNS and service discovery watches
-	applyMu task.SlowMutex // held in applyRecords, so that older records cannot overwrite newer ones
-
-	foundNamesRevision atomic.Uint64 // see loadFoundNames
-
-	localWatches map[state.DNSQuery]func() // the stop functions; guarded by watchMu
-
-	removalStates           map[state.DNSQuery]*removalState            // guarded by applyMu
-	inheritedRemovedServers map[state.DNSQuery][]upstream.RemovedServer // from the old process of an upgrade; guarded by applyMu
-	removedServersChanged   chan struct{}                               // wakes saveRemovedServers
-
-	mu               sync.Mutex
-	discoveryWatches map[state.DNSQuery]*discoveryWatch
-	lookupErrors     map[state.DNSQuery]string          // last lookup error logged for each DNS name
-	inheritedRecords map[state.DNSQuery][]config.Record // see discoveryhandover.go
-	keyUse           keyUse
 }
 
-// New returns a Syncer. Until Attach connects it to a cluster, it only resolves DNS names.
-func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
+// poolsAPI is the part of poolsync.Service that follows the cluster's events. A Syncer passes them on, because their order among its own
+// steps matters.
+type poolsAPI interface {
+	LoadFoundNames()
+	OnMembersChanged()
+	ReassignLookupRoles()
+	RunCoordinator(ctx context.Context)
+	SetDNSWatches(queries []lb.DNSQuery)
+}
+
+// New returns a Syncer, which does nothing until Attach connects it to a cluster.
+func New(log *errorlog.Logger) *Syncer {
 	return &Syncer{
-		ServiceRegistries: discovery.Registries{ReadFile: config.ReadFile, Resolver: resolver},
-		resolver:          resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
-		lastAppliedKeyvalState: &state.State{}, cancelStateFileImport: func() {}, startupSyncProgress: make(chan struct{}, 1),
-		removalStates:         map[state.DNSQuery]*removalState{},
-		removedServersChanged: make(chan struct{}, 1),
-		inheritedRecords:      map[state.DNSQuery][]config.Record{},
-		keyUse:                keyUse{releasedAt: map[string]time.Time{}},
+		log:                    log,
+		lastAppliedKeyvalState: &state.State{},
+		cancelStateFileImport:  func() {},
+		startupSyncProgress:    make(chan struct{}, 1),
 		configDrift: configDrift{
 			publishedByNode:        map[string]publishedHash{},
 			diffsByNode:            map[string]string{},
@@ -130,14 +102,12 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	c.SetSiteComparison(f.hasOtherSites)
 	f.service = serviceMonitor{tracker: reach.NewTracker(f.Balancer, c), wakeup: make(chan struct{}, 1)}
 	f.Balancer.FollowReadiness(func() lb.Readiness { return readinessOf(c.Readiness().Decision().State) })
-	f.endpoints = &endpointStore{documents: c.Store(), log: f.log, wakeup: make(chan struct{}, 1), byKey: map[string]*storedEndpoints{}}
 	if c.Config() == nil {
 		return
 	}
-	self := string(c.SelfID())
 	f.sessionSync = &sessionSync{
 		tasks:                    c.Tasks(),
-		selfID:                   self,
+		selfID:                   string(c.SelfID()),
 		balancer:                 f.Balancer,
 		liveNodes:                newLiveNodes(),
 		callNode:                 c.Call,
@@ -157,21 +127,6 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 			c.Gossip().SendRateLimitCounts(to, zone, list)
 		},
 	}
-	f.discoveryCoordinator = &discoveryCoordinator{
-		selfID: self, committedState: c.State, endpoints: f.endpoints, log: f.log, gossipRecords: f, hasLeader: f.hasLeader,
-		nodeName:       c.NodeName,
-		aliveNodeIDs:   f.aliveNodeIDs,
-		currentNodeIDs: func() []string { return c.NodesWith(capability.Current) },
-		propose: func(ctx context.Context, cmd state.Command) (state.Result, error) {
-			return c.Raft().Propose(ctx, cmd)
-		},
-		requestLookupResult: func(ctx context.Context, node string, body []byte) ([]byte, error) {
-			return c.Call(ctx, node, rpcLookupResult, body)
-		},
-		wakeup: make(chan struct{}, 1), disagreements: map[state.DNSQuery]string{}, leaderlessTimeout: leaderlessTimeout, handoverTimeout: handoverTimeout,
-	}
-	c.HandleMembersOnly(rpcLookupResult, f.handleLookupResult)
-	c.HandleMembersOnly(rpcDiscoveryUse, f.handleDiscoveryUse)
 	c.Handle(rpcFindSession, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 		// Also serve a node that is still joining: it already has clients and receives sticky sessions by gossip.
 		if !c.IsMember(from) && !c.IsJoining(from.ID) {
@@ -192,25 +147,13 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 // isClustered reports whether the configuration has a cluster block. f may be nil.
 func (f *Syncer) isClustered() bool { return f != nil && f.sessionSync != nil }
 
-func (f *Syncer) hasLeader() bool { return f.leaderID() != "" }
-
-func (f *Syncer) leaderID() string {
+func (f *Syncer) hasLeader() bool {
 	raft := f.cluster.Raft()
 	if raft == nil {
-		return ""
+		return false
 	}
 	leader, _ := raft.Leader()
-	return string(leader)
-}
-
-// aliveNodeIDs includes this node and the leader, but no other witness. A starting node can reach the leader before gossip lists any
-// other node, and must not take itself for the only one that looks up names.
-func (f *Syncer) aliveNodeIDs() []string {
-	ids := append(f.cluster.OtherServingNodes(), f.selfID)
-	if leader := f.leaderID(); leader != "" && !slices.Contains(ids, leader) && !f.cluster.IsWitnessNode(leader) {
-		ids = append(ids, leader)
-	}
-	return ids
+	return leader != ""
 }
 
 // Subscribe implements cluster.Observer.
@@ -224,7 +167,7 @@ func (f *Syncer) Subscribe(o *gossip.Options) {
 
 // Run implements cluster.Observer.
 func (f *Syncer) Run(ctx context.Context) {
-	f.cluster.Go("discovery coordinator", func() { f.runDiscoveryCoordinator(ctx) })
+	f.cluster.Go("discovery coordinator", func() { f.Pools.RunCoordinator(ctx) })
 	f.cluster.Go("sticky session rebalancing", func() { f.runSessionRebalancer(ctx) })
 	f.cluster.Tasks().Loop(ctx.Done(), "state synchronization", func() { f.runPeriodicTasks(ctx) })
 	f.flushRecentSessions()
@@ -268,16 +211,4 @@ func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	ctx, cancel := context.WithCancel(f.cluster.Context())
 	f.cancelStateFileImport = cancel
 	f.cluster.Go("state file import", func() { f.importStateFiles(ctx, cfg) })
-	f.startDiscoveryCleanup(cfg.Shared != nil)
-	f.cluster.Go("found name storage", func() { f.saveFoundNames(ctx) })
-	upstreams := cfg.Upstreams()
-	drainsRemoved := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 })
-	if drainsRemoved {
-		f.cluster.Go("removed server storage", func() { f.saveRemovedServers(ctx) })
-	}
-	keepsNotFound := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.Resolver != nil && u.Resolver.KeepNotFound })
-	storesAnswers := len(cfg.Providers) > 0 || keepsNotFound || drainsRemoved
-	if !f.isClustered() && storesAnswers {
-		f.cluster.Go("endpoint storage", func() { f.saveEndpoints(ctx) })
-	}
 }

@@ -49,6 +49,7 @@ type Output struct {
 	changed chan struct{}
 }
 
+// Write appends p and wakes the callers of Wait.
 func (o *Output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -60,6 +61,7 @@ func (o *Output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// String returns all that has been written.
 func (o *Output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -32,10 +32,14 @@ type clusterAPI interface {
 
 // syncerAPI is the part of statesync.Syncer that the feature uses.
 type syncerAPI interface {
-	DNSProblems() []string
-	HasCurrentAnswers(key config.UpstreamKey) bool
 	UnreachableUpstreams() map[config.UpstreamKey]string
 	DisregardedUpstreams() map[config.UpstreamKey]string
+}
+
+// poolsAPI is the part of poolsync.Service that the feature uses.
+type poolsAPI interface {
+	DNSProblems() []string
+	HasCurrentAnswers(key config.UpstreamKey) bool
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.

@@ -198,7 +198,7 @@ func (svc *Service) ConfigChanged(cfg *config.Config) {
 		}
 	}
 	isResolved := func() bool {
-		maps.DeleteFunc(unresolved, func(key config.UpstreamKey, _ bool) bool { return svc.syncer.HasCurrentAnswers(key) })
+		maps.DeleteFunc(unresolved, func(key config.UpstreamKey, _ bool) bool { return svc.pools.HasCurrentAnswers(key) })
 		return len(unresolved) == 0
 	}
 	if isResolved() {

@@ -112,7 +112,7 @@ var problemKinds = admin.ProblemKinds{
 func (svc *Service) Problems() []admin.Problem {
 	upstreams := svc.upstreamHealth()
 	unexpected := svc.checkExpectations(upstreams)
-	list := append(findProblems(upstreams, svc.syncer.DNSProblems()), unexpected...)
+	list := append(findProblems(upstreams, svc.pools.DNSProblems()), unexpected...)
 	for i, p := range list {
 		if p.Kind != kindDiscoveryFlapping {
 			continue
@@ -194,7 +194,7 @@ func findProblems(upstreams []upstreamHealth, dnsProblems []string) []admin.Prob
 	return l
 }
 
-// addDiscoveryProblem adds the problem that an element of statesync.Syncer.DNSProblems describes.
+// addDiscoveryProblem adds the problem that an element of poolsync.Service.DNSProblems describes.
 func (l *problemList) addDiscoveryProblem(text string) {
 	upstream, text, _ := strings.Cut(text, ": ")
 	what, cause, found := strings.Cut(text, ": ")

@@ -38,6 +38,7 @@ type Service struct {
 	writer        writerAPI
 	cluster       clusterAPI
 	syncer        syncerAPI
+	pools         poolsAPI
 	balancer      balancerAPI
 	rolls         rollTracker
 	usageQuery    *admin.Query[usageRequest, nodeUsage]
@@ -52,10 +53,19 @@ type Service struct {
 	addresses     addressWatch
 }
 
+// Options holds the dependencies of a Service.
+type Options struct {
+	Cluster  clusterAPI
+	Syncer   syncerAPI
+	Pools    poolsAPI
+	Balancer balancerAPI
+	Writer   writerAPI
+}
+
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env, cluster clusterAPI, syncer syncerAPI, balancer balancerAPI, writer writerAPI) *Service {
-	svc := &Service{env: env, writer: writer, cluster: cluster, syncer: syncer, balancer: balancer}
-	svc.store = cluster.Store()
+func New(env *admin.Env, o Options) *Service {
+	svc := &Service{env: env, writer: o.Writer, cluster: o.Cluster, syncer: o.Syncer, pools: o.Pools, balancer: o.Balancer}
+	svc.store = o.Cluster.Store()
 	svc.listedQuery = admin.NewQuery(env, "listed-addresses", svc.localListed)
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)
 	svc.countersQuery = admin.NewQuery(env, "server-counters", svc.localServerCounters)

@@ -78,7 +78,7 @@ func (svc *Service) listedAddresses(key config.UpstreamKey) map[state.ServerID]b
 
 // knowsAddresses reports whether this node can tell which addresses an upstream has.
 func (svc *Service) knowsAddresses(key config.UpstreamKey) bool {
-	return svc.cluster.HasOpenedPorts() && svc.cluster.RunsCommittedConfig() && svc.syncer.HasCurrentAnswers(key)
+	return svc.cluster.HasOpenedPorts() && svc.cluster.RunsCommittedConfig() && svc.pools.HasCurrentAnswers(key)
 }
 
 // Controllers implements admin.Feature.

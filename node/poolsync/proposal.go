@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"context"
@@ -48,18 +48,18 @@ type proposal struct {
 }
 
 // uncommittedAnswers returns the results that this node, as primary or secondary resolver, has to put to the vote.
-func (f *Syncer) uncommittedAnswers() (list []uncommittedAnswer) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for q, watch := range f.discoveryWatches {
+func (s *Service) uncommittedAnswers() (list []uncommittedAnswer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for q, watch := range s.watches {
 		if watch.role&(roleProposeResult|roleConfirmResult) == 0 {
 			continue
 		}
-		result, queriedAt := f.votingResultOf(watch)
+		result, queriedAt := s.votingResultOf(watch)
 		if !result.IsResolved() || result.Failure == discovery.TotalFailure {
 			continue
 		}
-		if committed, ok := f.discoveryCoordinator.committedRecords(q); !ok || !sameRecords(committed, result.Records) {
+		if committed, ok := s.coordinator.committedRecords(q); !ok || !sameRecords(committed, result.Records) {
 			list = append(list, uncommittedAnswer{
 				query:      q,
 				records:    result.Records,
@@ -67,7 +67,7 @@ func (f *Syncer) uncommittedAnswers() (list []uncommittedAnswer) {
 				queriedAt:  queriedAt,
 				isPrimary:  watch.role&roleProposeResult != 0,
 				isFlapping: watch.flaps.isFlapping(),
-				refresh:    func() { f.refreshLookup(watch) },
+				refresh:    func() { s.refreshLookup(watch) },
 			})
 		}
 	}
@@ -75,13 +75,13 @@ func (f *Syncer) uncommittedAnswers() (list []uncommittedAnswer) {
 }
 
 // votingResultOf is like resultOf, but a stalled lookup counts as failed: its outdated result would otherwise vote until resolver_timeout.
-// f.mu must be held.
-func (f *Syncer) votingResultOf(watch *discoveryWatch) (result discovery.WatchUpdate, queriedAt time.Time) {
-	result = f.resultOf(watch)
-	if f.discoveryCoordinator == nil || !watch.query.Discovery.IsZero() || watch.query.Resolver == nil {
+// s.mu must be held.
+func (s *Service) votingResultOf(watch *queryWatch) (result discovery.WatchUpdate, queriedAt time.Time) {
+	result = s.resultOf(watch)
+	if s.coordinator == nil || !watch.query.Discovery.IsZero() || watch.query.Resolver == nil {
 		return result, queriedAt
 	}
-	freshness := f.resolver.Freshness(watch.query.Query)
+	freshness := s.resolver.Freshness(watch.query.Query)
 	if freshness.IsStalled {
 		result.Failure = discovery.TotalFailure
 		result.Err = &discovery.Error{Code: discovery.TimedOut}
@@ -90,8 +90,8 @@ func (f *Syncer) votingResultOf(watch *discoveryWatch) (result discovery.WatchUp
 }
 
 // proposeAnswers runs a round of each poll that is due, and commits the changes.
-func (c *discoveryCoordinator) proposeAnswers(ctx context.Context, answers []uncommittedAnswer) {
-	round := &votingRound{discoveryCoordinator: c, nodes: c.nodesView()}
+func (c *coordinator) proposeAnswers(ctx context.Context, answers []uncommittedAnswer) {
+	round := &votingRound{coordinator: c, nodes: c.nodesView()}
 	if !slices.Contains(round.nodes.currentNodeIDs, c.selfID) {
 		answers = nil // this node may have an outdated configuration, or compare with outdated answers
 	}
@@ -113,7 +113,7 @@ func (c *discoveryCoordinator) proposeAnswers(ctx context.Context, answers []unc
 }
 
 // updatePolls keeps a poll for each of the answers, and returns the answers whose next round is due.
-func (c *discoveryCoordinator) updatePolls(answers []uncommittedAnswer) (due []uncommittedAnswer) {
+func (c *coordinator) updatePolls(answers []uncommittedAnswer) (due []uncommittedAnswer) {
 	now := time.Now()
 	polls := make(map[state.DNSQuery]*poll, len(answers))
 	for _, answer := range answers {
@@ -141,7 +141,7 @@ func (c *discoveryCoordinator) updatePolls(answers []uncommittedAnswer) (due []u
 }
 
 // nextRound returns a channel that receives when a poll is due, or nil if there is no poll.
-func (c *discoveryCoordinator) nextRound() <-chan time.Time {
+func (c *coordinator) nextRound() <-chan time.Time {
 	if len(c.polls) == 0 {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (c *discoveryCoordinator) nextRound() <-chan time.Time {
 
 // votingRound is what the polls of one call of proposeAnswers share.
 type votingRound struct {
-	*discoveryCoordinator
+	*coordinator
 	nodes       clusterView
 	unreachable sync.Map // IDs of nodes that are not asked again, so that their timeouts do not add up
 }
@@ -268,7 +268,7 @@ func (b *ballot) dateRegistryVotes(keepsServer bool) {
 }
 
 // voters returns the primary and the secondary resolver of a query, and the other node whose lookups fail least, if they exist.
-func (c *discoveryCoordinator) voters(hash uint64, view clusterView) []string {
+func (c *coordinator) voters(hash uint64, view clusterView) []string {
 	first, second := c.resolverNodes(hash, view)
 	others := slices.Concat(view.currentNodeIDs, view.impairedNodeIDs)
 	others = slices.DeleteFunc(others, func(id string) bool { return id == first || id == second })
@@ -278,7 +278,7 @@ func (c *discoveryCoordinator) voters(hash uint64, view clusterView) []string {
 }
 
 // commit proposes the changes that are not nil to Raft, and returns the queries of those that were not accepted.
-func (c *discoveryCoordinator) commit(ctx context.Context, proposals []*proposal) (failed []state.DNSQuery) {
+func (c *coordinator) commit(ctx context.Context, proposals []*proposal) (failed []state.DNSQuery) {
 	var updates []endpointsUpdate
 	for _, p := range proposals {
 		switch {
@@ -294,7 +294,7 @@ func (c *discoveryCoordinator) commit(ctx context.Context, proposals []*proposal
 	return append(failed, c.endpoints.put(ctx, updates)...)
 }
 
-func (c *discoveryCoordinator) commitDNSAnswer(ctx context.Context, p *proposal) (accepted bool) {
+func (c *coordinator) commitDNSAnswer(ctx context.Context, p *proposal) (accepted bool) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	change := &state.PutDNSAnswer{
@@ -308,7 +308,7 @@ func (c *discoveryCoordinator) commitDNSAnswer(ctx context.Context, p *proposal)
 }
 
 // setDisagreement records how the nodes disagree about q, or "" if they do not. It logs when that begins and ends.
-func (c *discoveryCoordinator) setDisagreement(q state.DNSQuery, text string) {
+func (c *coordinator) setDisagreement(q state.DNSQuery, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.disagreements[q]
@@ -325,7 +325,7 @@ func (c *discoveryCoordinator) setDisagreement(q state.DNSQuery, text string) {
 }
 
 // disagreement returns the message about a lasting disagreement on q, or "".
-func (c *discoveryCoordinator) disagreement(q state.DNSQuery) string {
+func (c *coordinator) disagreement(q state.DNSQuery) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.disagreements[q]

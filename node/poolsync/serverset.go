@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"cmp"

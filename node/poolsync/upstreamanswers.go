@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"github.com/weir-lb/weir/config"
@@ -7,19 +7,19 @@ import (
 
 // HasCurrentAnswers reports whether each name and service of an upstream has an answer, and its last lookup has succeeded in full. Only
 // then does the lack of an address show that it has left discovery.
-func (f *Syncer) HasCurrentAnswers(key config.UpstreamKey) bool {
-	for _, watch := range f.watchesOf(key) {
-		if !f.hasCurrentAnswer(watch) {
+func (s *Service) HasCurrentAnswers(key config.UpstreamKey) bool {
+	for _, watch := range s.watchesOf(key) {
+		if !s.hasCurrentAnswer(watch) {
 			return false
 		}
 	}
 	return true
 }
 
-func (f *Syncer) watchesOf(key config.UpstreamKey) (list []*discoveryWatch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for q, watch := range f.discoveryWatches {
+func (s *Service) watchesOf(key config.UpstreamKey) (list []*queryWatch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for q, watch := range s.watches {
 		if q.Upstream == key {
 			list = append(list, watch)
 		}
@@ -27,16 +27,16 @@ func (f *Syncer) watchesOf(key config.UpstreamKey) (list []*discoveryWatch) {
 	return list
 }
 
-func (f *Syncer) hasCurrentAnswer(watch *discoveryWatch) bool {
-	f.mu.Lock()
-	result := f.resultOf(watch)
+func (s *Service) hasCurrentAnswer(watch *queryWatch) bool {
+	s.mu.Lock()
+	result := s.resultOf(watch)
 	usesLocalResult := watch.role&roleUseLocalResult != 0
-	f.mu.Unlock()
-	c := f.discoveryCoordinator
+	s.mu.Unlock()
+	c := s.coordinator
 	if c == nil || usesLocalResult {
 		return result.IsResolved() && result.Failure == discovery.NoFailure
 	}
-	_, isCommitted := f.committedRecords(&watch.query)
+	_, isCommitted := s.committedRecords(&watch.query)
 	primary, _ := c.resolverNodes(watch.hash, c.nodesView())
 	failure, _ := c.lookupFailure(primary, watch.hash)
 	return isCommitted && failure == discovery.NoFailure

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"bytes"
@@ -23,7 +23,7 @@ func TestUpgradeKeepsNameInFailingSearchDomain(t *testing.T) {
 			old := s.startNode(t, 1, conf)
 			old.awaitPeers(t, "11")
 			ns.On("app.staging.test", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
-			saved := saveLookupsWithout(t, old.syncer, omitted)
+			saved := saveLookupsWithout(t, old.pools, omitted)
 			old.Stop()
 
 			s.savedLookups = saved
@@ -40,10 +40,10 @@ func TestUpgradeKeepsNameInFailingSearchDomain(t *testing.T) {
 	}
 }
 
-func saveLookupsWithout(t *testing.T, f *Syncer, field string) []byte {
+func saveLookupsWithout(t *testing.T, pools *Service, field string) []byte {
 	t.Helper()
 	var saved bytes.Buffer
-	if err := f.SaveLookupResults(&saved); err != nil {
+	if err := pools.SaveLookupResults(&saved); err != nil {
 		t.Fatal(err)
 	}
 	var fields map[string]json.RawMessage

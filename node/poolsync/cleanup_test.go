@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"maps"
@@ -23,14 +23,15 @@ func (s *testCluster) reload(t *testing.T, n *testNode, conf string) {
 	}
 	prepared.Start()
 	n.Conf = conf
-	n.syncer.SetDNSWatches(n.Balancer.DNSQueries())
+	n.pools.SetDNSWatches(n.Balancer.DNSQueries())
 	n.syncer.ApplyConfig(cfg)
+	n.pools.ApplyConfig(cfg)
 }
 
 // storedKinds returns the sorted keys of the stored items, each up to its first space. Found names lack their hash.
 func (l *testNode) storedKinds() string {
 	var kinds []string
-	for key := range maps.Keys(l.syncer.storedKeys()) {
+	for key := range maps.Keys(l.pools.storedKeys()) {
 		kind, _, _ := strings.Cut(key, " ")
 		if strings.HasPrefix(key, foundNameKeyPrefix) {
 			kind = foundNameKeyPrefix
@@ -68,8 +69,8 @@ func TestUnusedItemsLeaveDespiteReloads(t *testing.T) {
 			n.expectStored(t, unusedAnswerTTL/5-time.Second, all)
 		}
 		n.expectStored(t, 3*cleanupInterval, "answer/app found-name/")
-		if names := n.syncer.resolver.FoundNames.All(); len(names) != 1 || len(n.syncer.endpoints.byKey) > 0 {
-			t.Errorf("in memory: %v, %v", names, n.syncer.endpoints.byKey)
+		if names := n.pools.resolver.FoundNames.All(); len(names) != 1 || len(n.pools.endpoints.byKey) > 0 {
+			t.Errorf("in memory: %v, %v", names, n.pools.endpoints.byKey)
 		}
 
 		ns.FailAll()

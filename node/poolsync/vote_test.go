@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"context"
@@ -30,7 +30,7 @@ type voteFixture struct {
 	t            *testing.T
 	query        state.DNSQuery
 	log          *fakeLog
-	coordinators []*discoveryCoordinator
+	coordinators []*coordinator
 	results      []string // of each voter: digits, "failing", "unreachable", "pending" or "unconfigured"
 	isFlapping   bool
 	resultAge    time.Duration // of the other nodes' results
@@ -38,12 +38,12 @@ type voteFixture struct {
 
 func newVoteFixture(t *testing.T, q state.DNSQuery, committed string, results []string) *voteFixture {
 	ids := []string{strings.Repeat("a", 32), strings.Repeat("b", 32), strings.Repeat("c", 32)}[:len(results)]
-	ids = (&discoveryCoordinator{}).voters(queryHash(q), clusterView{currentNodeIDs: ids})
+	ids = (&coordinator{}).voters(queryHash(q), clusterView{currentNodeIDs: ids})
 	f := &voteFixture{t: t, query: q, log: newFakeLog(t, ids), results: results}
 	endpoints := newTestEndpointStore(t)
 	nodes := func() []string { return slices.Clone(ids) }
 	for _, id := range ids[:2] {
-		f.coordinators = append(f.coordinators, &discoveryCoordinator{
+		f.coordinators = append(f.coordinators, &coordinator{
 			selfID:         id,
 			aliveNodeIDs:   nodes,
 			currentNodeIDs: nodes,

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"bytes"
@@ -256,49 +256,49 @@ func (s *endpointStore) problem(q state.DNSQuery) string {
 
 // storesEndpoints reports whether the answers to q are stored as endpoints. A standalone node stores DNS answers only for
 // nxdomain=keep, and for drain_removed, whose sessions must survive the time until its first lookup.
-func (f *Syncer) storesEndpoints(q *lb.DNSQuery) bool {
+func (s *Service) storesEndpoints(q *lb.DNSQuery) bool {
 	if !q.Discovery.IsZero() {
 		return true
 	}
 	keepsNotFound := q.Resolver != nil && q.Resolver.KeepNotFound
-	return f.discoveryCoordinator == nil && (keepsNotFound || q.DrainsRemoved)
+	return s.coordinator == nil && (keepsNotFound || q.DrainsRemoved)
 }
 
 // resultsToStore returns this node's last results of the queries whose answers are stored as endpoints.
-func (f *Syncer) resultsToStore() map[state.DNSQuery]discovery.WatchUpdate {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (s *Service) resultsToStore() map[state.DNSQuery]discovery.WatchUpdate {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	results := map[state.DNSQuery]discovery.WatchUpdate{}
-	for q, watch := range f.discoveryWatches {
-		if f.storesEndpoints(&watch.query) {
-			results[q] = f.resultOf(watch)
+	for q, watch := range s.watches {
+		if s.storesEndpoints(&watch.query) {
+			results[q] = s.resultOf(watch)
 		}
 	}
 	return results
 }
 
 // saveEndpoints stores a standalone node's endpoints whenever they change, so that they survive a restart.
-func (f *Syncer) saveEndpoints(ctx context.Context) {
+func (s *Service) saveEndpoints(ctx context.Context) {
 	for {
 		var updates []endpointsUpdate
-		results := f.resultsToStore()
+		results := s.resultsToStore()
 		for q, result := range results {
 			if !result.IsResolved() || result.Failure == discovery.TotalFailure {
 				continue
 			}
-			if stored, ok := f.endpoints.get(q); !ok || !sameRecords(stored, result.Records) {
-				updates = append(updates, f.endpoints.newUpdate(q, result.Records))
+			if stored, ok := s.endpoints.get(q); !ok || !sameRecords(stored, result.Records) {
+				updates = append(updates, s.endpoints.newUpdate(q, result.Records))
 			}
 		}
 		var retry <-chan time.Time
-		if failed := f.endpoints.put(ctx, updates); len(failed) > 0 {
+		if failed := s.endpoints.put(ctx, updates); len(failed) > 0 {
 			retry = time.After(time.Second)
 		}
 		tick.Sleep(ctx, time.Duration(len(results))*pausePerQuery)
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.endpoints.wakeup:
+		case <-s.endpoints.wakeup:
 		case <-retry:
 		}
 	}

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"context"
@@ -48,11 +48,11 @@ const (
 	pausePerQuery = 100 * time.Microsecond
 )
 
-// discoveryCoordinator shares the lookups of DNS names, and of Consul and Kubernetes services (see endpoints.go), among the
+// coordinator shares the lookups of DNS names, and of Consul and Kubernetes services (see endpoints.go), among the
 // nodes. A primary resolver, chosen by rendezvous hashing of the name, queries the provider and proposes the answer. A
-// secondary also queries, to confirm each change (discoveryvote.go). All nodes apply the committed answer. Impaired nodes and
-// nodes whose lookups fail are chosen last; see discoveryfailure.go. A nil discoveryCoordinator means a standalone node.
-type discoveryCoordinator struct {
+// secondary also queries, to confirm each change (vote.go). All nodes apply the committed answer. Impaired nodes and
+// nodes whose lookups fail are chosen last; see failure.go. A nil coordinator means a standalone node.
+type coordinator struct {
 	selfID              string
 	aliveNodeIDs        func() []string // includes this node
 	currentNodeIDs      func() []string // the nodes that may act for the cluster (capability.Current)
@@ -73,18 +73,18 @@ type discoveryCoordinator struct {
 	lastLeaderSeen    time.Time
 	disagreements     map[state.DNSQuery]string // see setDisagreement
 
-	polls                   map[state.DNSQuery]*poll // used only by runDiscoveryCoordinator
-	publishedLookupFailures map[uint64]bool          // query hashes for which this node has published a failure; guarded by Syncer.watchMu
+	polls                   map[state.DNSQuery]*poll // used only by RunCoordinator
+	publishedLookupFailures map[uint64]bool          // query hashes for which this node has published a failure; guarded by Service.watchMu
 }
 
-func (c *discoveryCoordinator) wake() {
+func (c *coordinator) wake() {
 	if c != nil {
 		notify(c.wakeup)
 	}
 }
 
 // committedRecords returns the DNS or service discovery records for q that are committed to Raft.
-func (c *discoveryCoordinator) committedRecords(q state.DNSQuery) ([]config.Record, bool) {
+func (c *coordinator) committedRecords(q state.DNSQuery) ([]config.Record, bool) {
 	if c == nil {
 		return nil, false
 	}
@@ -103,7 +103,7 @@ type clusterView struct {
 	leaderless      bool     // for leaderlessTimeout
 }
 
-func (c *discoveryCoordinator) view() clusterView {
+func (c *coordinator) view() clusterView {
 	if c == nil {
 		return clusterView{}
 	}
@@ -113,7 +113,7 @@ func (c *discoveryCoordinator) view() clusterView {
 }
 
 // nodesView returns the part of the view that determines the resolver nodes.
-func (c *discoveryCoordinator) nodesView() clusterView {
+func (c *coordinator) nodesView() clusterView {
 	lacksLeader := !c.hasLeader()
 	current := c.currentNodeIDs()
 	impaired := slices.DeleteFunc(c.aliveNodeIDs(), func(id string) bool { return slices.Contains(current, id) })
@@ -121,7 +121,7 @@ func (c *discoveryCoordinator) nodesView() clusterView {
 }
 
 // role returns this node's role in resolving a DNS name or service. hash is queryHash(q).
-func (c *discoveryCoordinator) role(view clusterView, q state.DNSQuery, hash uint64) lookupRole {
+func (c *coordinator) role(view clusterView, q state.DNSQuery, hash uint64) lookupRole {
 	if c == nil {
 		return rolePerformLookup | roleUseLocalResult
 	}
@@ -170,7 +170,7 @@ func queryHash(q state.DNSQuery) uint64 {
 }
 
 // isLeaderless reports whether there has been no leader for leaderlessTimeout.
-func (c *discoveryCoordinator) isLeaderless() bool {
+func (c *coordinator) isLeaderless() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
@@ -180,10 +180,10 @@ func (c *discoveryCoordinator) isLeaderless() bool {
 	return now.Sub(c.lastLeaderSeen) >= c.leaderlessTimeout
 }
 
-// runDiscoveryCoordinator keeps this node's lookup roles up to date and proposes its DNS and service discovery answers
-// to Raft, until ctx is done.
-func (f *Syncer) runDiscoveryCoordinator(ctx context.Context) {
-	c := f.discoveryCoordinator
+// RunCoordinator keeps this node's lookup roles up to date and proposes its DNS and service discovery answers
+// to Raft, until ctx is done. It runs only on a clustered node.
+func (s *Service) RunCoordinator(ctx context.Context) {
+	c := s.coordinator
 	hadWatches := false
 	for {
 		select {
@@ -193,29 +193,33 @@ func (f *Syncer) runDiscoveryCoordinator(ctx context.Context) {
 		case <-c.nextRound():
 		case <-tick.Next(time.Second):
 		}
-		if f.numWatches() == 0 && !hadWatches && len(c.polls) == 0 {
+		if s.numWatches() == 0 && !hadWatches && len(c.polls) == 0 {
 			c.isLeaderless() // only to note when a leader was last seen
 			continue
 		}
-		hadWatches = f.numWatches() > 0 // one more round withdraws what the last ones have published
-		f.reassignLookupRoles()
-		c.proposeAnswers(ctx, f.uncommittedAnswers())
-		tick.Sleep(ctx, time.Duration(f.numWatches())*pausePerQuery)
+		hadWatches = s.numWatches() > 0 // one more round withdraws what the last ones have published
+		s.ReassignLookupRoles()
+		c.proposeAnswers(ctx, s.uncommittedAnswers())
+		tick.Sleep(ctx, time.Duration(s.numWatches())*pausePerQuery)
 	}
 }
 
-func (f *Syncer) numWatches() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.discoveryWatches)
+func (s *Service) numWatches() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.watches)
 }
 
-// reassignLookupRoles recomputes which names this node resolves, and applies the answers committed to Raft.
-func (f *Syncer) reassignLookupRoles() {
-	f.watchMu.Lock()
-	defer f.watchMu.Unlock()
-	f.publishLookupFailures()
-	f.applyLookupRoles()
+// OnMembersChanged has the lookup roles reassigned soon. It does not block.
+func (s *Service) OnMembersChanged() { s.coordinator.wake() }
+
+// ReassignLookupRoles recomputes which names this node resolves, and applies the answers committed to Raft. It must be called after
+// each committed state in which answers or documents have changed.
+func (s *Service) ReassignLookupRoles() {
+	s.watchMu.Lock()
+	defer s.watchMu.Unlock()
+	s.publishLookupFailures()
+	s.applyLookupRoles()
 }
 
 // providerName returns the name of a query's discovery provider, for messages.
@@ -259,7 +263,7 @@ func (r *lookupResult) vote(node string, askedAt time.Time) vote {
 	return vote{node: node, servers: newServerSet(r.Records), unanswered: r.Unanswered, queriedAt: askedAt.Add(-age)}
 }
 
-func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, request lookupRequest) (remote lookupResult, err error) {
+func (c *coordinator) fetchResult(ctx context.Context, node string, request lookupRequest) (remote lookupResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	body, err := json.Marshal(request)
@@ -278,16 +282,16 @@ func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, req
 }
 
 // handleLookupResult serves rpcLookupResult.
-func (f *Syncer) handleLookupResult(_ context.Context, body []byte) ([]byte, error) {
+func (s *Service) handleLookupResult(_ context.Context, body []byte) ([]byte, error) {
 	var request lookupRequest
 	if err := json.Unmarshal(body, &request); err != nil {
 		return nil, fmt.Errorf("decode lookup result request: %w", err)
 	}
 	q := request.DNSQuery
 	q.Discovery = request.Selector
-	result, queriedAt, isWatched := f.requestLookup(q, request.Refresh)
+	result, queriedAt, isWatched := s.requestLookup(q, request.Refresh)
 	if !isWatched {
-		return json.Marshal(lookupResult{Unconfigured: f.clientPortsOpen.Load()}) // a node that is starting may get the name yet
+		return json.Marshal(lookupResult{Unconfigured: s.syncer.ClientPortsOpen()}) // a node that is starting may get the name yet
 	}
 	remote := lookupResult{
 		Known:      result.IsResolved(),
@@ -305,10 +309,10 @@ func (f *Syncer) handleLookupResult(_ context.Context, body []byte) ([]byte, err
 }
 
 // requestLookup returns this node's last result for q, and has the node resolve q for a while if it does not already.
-func (f *Syncer) requestLookup(q state.DNSQuery, refresh bool) (result discovery.WatchUpdate, queriedAt time.Time, isWatched bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	watch := f.discoveryWatches[q]
+func (s *Service) requestLookup(q state.DNSQuery, refresh bool) (result discovery.WatchUpdate, queriedAt time.Time, isWatched bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	watch := s.watches[q]
 	if watch == nil {
 		return result, queriedAt, false
 	}
@@ -316,18 +320,18 @@ func (f *Syncer) requestLookup(q state.DNSQuery, refresh bool) (result discovery
 		watch.lookupRequestedUntil = time.Now().Add(requestedLookupDuration)
 	}
 	if watch.role&rolePerformLookup == 0 {
-		f.discoveryCoordinator.wake()
+		s.coordinator.wake()
 	} else if refresh {
-		f.refreshLookup(watch)
+		s.refreshLookup(watch)
 	}
-	result, queriedAt = f.votingResultOf(watch)
+	result, queriedAt = s.votingResultOf(watch)
 	return result, queriedAt, true
 }
 
 // refreshLookup has a DNS name resolved again before its TTL expires. Registries report their changes by themselves.
-func (f *Syncer) refreshLookup(watch *discoveryWatch) {
+func (s *Service) refreshLookup(watch *queryWatch) {
 	if watch.query.Discovery.IsZero() {
-		f.resolver.Refresh(watch.query.Query)
+		s.resolver.Refresh(watch.query.Query)
 	}
 }
 

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"fmt"
@@ -55,11 +55,11 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 		all("200 OK one", nodes)
 		name := appQuery()
 		for _, l := range nodes {
-			simnode.Eventually(t, "a committed answer", func() bool { _, ok := l.syncer.discoveryCoordinator.committedRecords(name); return ok })
+			simnode.Eventually(t, "a committed answer", func() bool { _, ok := l.pools.coordinator.committedRecords(name); return ok })
 		}
 		querying := func() (list []int) {
 			for i, l := range nodes {
-				if c := l.syncer.discoveryCoordinator; c.role(c.view(), name, queryHash(name))&rolePerformLookup != 0 {
+				if c := l.pools.coordinator; c.role(c.view(), name, queryHash(name))&rolePerformLookup != 0 {
 					list = append(list, i)
 				}
 			}
@@ -69,7 +69,7 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 		ns.SetHost("app.example", 1, simnode.Subnet+"12")
 		all("200 OK two", nodes)
 
-		first, _ := chooseResolverNodes(queryHash(name), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
+		first, _ := chooseResolverNodes(queryHash(name), nodes[0].pools.coordinator.aliveNodeIDs())
 		i := slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.Cluster.SelfID()) == first })
 		nodes[i].Stop()
 		rest := slices.Delete(slices.Clone(nodes), i, i+1)
@@ -90,11 +90,11 @@ func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes 
 	}
 	for _, l := range nodes {
 		simnode.Eventually(t, "a committed answer", func() bool {
-			_, ok := l.syncer.discoveryCoordinator.committedRecords(appQuery())
+			_, ok := l.pools.coordinator.committedRecords(appQuery())
 			return ok && l.NumAlive() == 3 && l.Cluster.NumKnownNodes() == 3 // until then, no confirmation is needed
 		})
 	}
-	first, second := chooseResolverNodes(queryHash(appQuery()), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
+	first, second := chooseResolverNodes(queryHash(appQuery()), nodes[0].pools.coordinator.aliveNodeIDs())
 	at := func(id string) int {
 		return slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.Cluster.SelfID()) == id })
 	}
@@ -120,7 +120,7 @@ func TestDNSWithoutLeader(t *testing.T) {
 		if got := idle.Get(t); got != "200 OK one" {
 			t.Errorf("with a leader: %s", got)
 		}
-		c := idle.syncer.discoveryCoordinator
+		c := idle.pools.coordinator
 		c.mu.Lock()
 		c.leaderlessTimeout = 500 * time.Millisecond
 		c.mu.Unlock()
@@ -176,8 +176,8 @@ func TestStandaloneRestartKeepsDiscoveredServers(t *testing.T) {
 		n.awaitPeers(t, "12 11")
 		removed := n.Balancer.RemovedServers("app", appQuery().Question)
 		simnode.Eventually(t, "the stored servers", func() bool {
-			stored, _ := n.syncer.endpoints.get(appQuery())
-			return len(stored) == 1 && stored[0].Addrs[0].String() == simnode.Subnet+"12" && len(n.syncer.removedServerWrites()) == 0
+			stored, _ := n.pools.endpoints.get(appQuery())
+			return len(stored) == 1 && stored[0].Addrs[0].String() == simnode.Subnet+"12" && len(n.pools.removedServerWrites()) == 0
 		})
 		n.Stop()
 
@@ -205,7 +205,7 @@ func TestStandaloneNodeWithDrainRemovedStartsWithItsLastAnswer(t *testing.T) {
 		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		n := s.startNode(t, 1, conf)
 		simnode.Eventually(t, "the stored servers", func() bool {
-			stored, _ := n.syncer.endpoints.get(appQuery())
+			stored, _ := n.pools.endpoints.get(appQuery())
 			return len(stored) == 1
 		})
 		n.Stop()
@@ -217,17 +217,33 @@ func TestStandaloneNodeWithDrainRemovedStartsWithItsLastAnswer(t *testing.T) {
 
 func TestStandaloneNodeReportsFlapping(t *testing.T) {
 	t.Parallel()
-	f := New(discovery.New(), nil)
-	watch := &discoveryWatch{}
-	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{appQuery(): watch}
+	pools := New(Options{Resolver: discovery.New()})
+	watch := &queryWatch{}
+	pools.watches = map[state.DNSQuery]*queryWatch{appQuery(): watch}
 	for i := range 8 {
-		f.onLookupUpdate(watch, discovery.WatchUpdate{Records: numberedRecords(1 + i%2)})
+		pools.onLookupUpdate(watch, discovery.WatchUpdate{Records: numberedRecords(1 + i%2)})
 	}
-	if got := fmt.Sprint(f.DNSProblems()); !strings.Contains(got, "app.example keeps changing: ") {
+	if got := fmt.Sprint(pools.DNSProblems()); !strings.Contains(got, "app.example keeps changing: ") {
 		t.Errorf("problems: %s", got)
 	}
 	watch.query.DrainsRemoved = true
-	if got := f.DNSProblems(); got != nil {
+	if got := pools.DNSProblems(); got != nil {
 		t.Errorf("with drain_removed: %s", got)
 	}
+}
+
+func TestImpairedNodeDoesNotResolveForTheCluster(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, s *testCluster) {
+		setMissing := s.SimulateMissingVersion()
+		s.StartBackends(t, "one", "two")
+		nodes, servers := startWithSeparateDNS(t, s, simnode.Subnet+"11")
+		setMissing(nodes[0].Node, true)
+		for _, ns := range servers[1:] {
+			ns.SetHost("app.example", 1, simnode.Subnet+"12")
+		}
+		for _, n := range nodes {
+			simnode.Eventually(t, "the answer of the other nodes", func() bool { return n.Get(t) == "200 OK two" })
+		}
+	})
 }

@@ -1,7 +1,6 @@
-package statesync
+package poolsync
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,7 +15,7 @@ import (
 )
 
 const (
-	// rpcDiscoveryUse is the RPC method that asks a node which of some stored items it uses; see discoverycleanup.go.
+	// rpcDiscoveryUse is the RPC method that asks a node which of some stored items it uses; see cleanup.go.
 	rpcDiscoveryUse = "discovery-use"
 	// maxAbsence is how long items are kept for a node that cannot tell whether it uses them.
 	maxAbsence = 24 * time.Hour
@@ -34,9 +33,9 @@ type useResponse struct {
 	IsIncomplete bool `json:"incomplete,omitempty"`
 }
 
-// keyUse records when this process last used the stored items. Syncer.mu guards it.
+// keyUse records when this process last used the stored items. Service.mu guards it.
 type keyUse struct {
-	done                <-chan struct{} // ends the running runDiscoveryCleanup
+	done                <-chan struct{} // ends the running runCleanup
 	trackedSince        time.Time       // zero until there is a configuration
 	releasedAt          map[string]time.Time
 	followsSharedConfig bool
@@ -48,11 +47,11 @@ func (u *keyUse) isTooYoung() bool {
 }
 
 // keysOf returns the keys of the items that may be stored for a query.
-func (f *Syncer) keysOf(q *lb.DNSQuery) (keys []string) {
+func (s *Service) keysOf(q *lb.DNSQuery) (keys []string) {
 	key := dnsQueryOf(*q)
-	if f.storesEndpoints(q) {
+	if s.storesEndpoints(q) {
 		keys = append(keys, endpointsKey(key))
-	} else if f.discoveryCoordinator != nil {
+	} else if s.coordinator != nil {
 		keys = append(keys, answerKey(key))
 	}
 	if q.DrainsRemoved {
@@ -64,30 +63,30 @@ func (f *Syncer) keysOf(q *lb.DNSQuery) (keys []string) {
 	return keys
 }
 
-// noteReleasedKeys records that a watch ends. next is its replacement, or nil. f.mu must be held.
-func (f *Syncer) noteReleasedKeys(old, next *discoveryWatch) {
+// noteReleasedKeys records that a watch ends. next is its replacement, or nil. s.mu must be held.
+func (s *Service) noteReleasedKeys(old, next *queryWatch) {
 	if next != nil && next.query.Resolver == old.query.Resolver && next.query.DrainsRemoved == old.query.DrainsRemoved {
 		return
 	}
-	for _, key := range f.keysOf(&old.query) {
-		f.keyUse.releasedAt[key] = time.Now()
+	for _, key := range s.keysOf(&old.query) {
+		s.keyUse.releasedAt[key] = time.Now()
 	}
 }
 
 // usedKeys returns the keys that this process has used within unusedAnswerTTL.
-func (f *Syncer) usedKeys() map[string]bool {
+func (s *Service) usedKeys() map[string]bool {
 	used := map[string]bool{}
-	for _, k := range f.resolver.FoundNames.LookedUp() {
+	for _, k := range s.resolver.FoundNames.LookedUp() {
 		used[foundNameKey(k)] = true
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, watch := range f.discoveryWatches {
-		for _, key := range f.keysOf(&watch.query) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, watch := range s.watches {
+		for _, key := range s.keysOf(&watch.query) {
 			used[key] = true
 		}
 	}
-	for key, at := range f.keyUse.releasedAt {
+	for key, at := range s.keyUse.releasedAt {
 		if time.Since(at) < unusedAnswerTTL {
 			used[key] = true
 		}
@@ -95,31 +94,31 @@ func (f *Syncer) usedKeys() map[string]bool {
 	return used
 }
 
-func (f *Syncer) keyUseFlags() (isTooYoung, followsSharedConfig bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.keyUse.isTooYoung(), f.keyUse.followsSharedConfig
+func (s *Service) keyUseFlags() (isTooYoung, followsSharedConfig bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keyUse.isTooYoung(), s.keyUse.followsSharedConfig
 }
 
 // handleDiscoveryUse serves rpcDiscoveryUse.
-func (f *Syncer) handleDiscoveryUse(_ context.Context, body []byte) ([]byte, error) {
+func (s *Service) handleDiscoveryUse(_ context.Context, body []byte) ([]byte, error) {
 	var request useRequest
 	if err := json.Unmarshal(body, &request); err != nil {
 		return nil, fmt.Errorf("decode discovery use request: %w", err)
 	}
-	response := useResponse{Used: request.Keys, IsIncomplete: f.cluster.LacksCurrentVersion()}
-	if isTooYoung, _ := f.keyUseFlags(); !isTooYoung {
-		used := f.usedKeys()
+	response := useResponse{Used: request.Keys, IsIncomplete: s.cluster.LacksCurrentVersion()}
+	if isTooYoung, _ := s.keyUseFlags(); !isTooYoung {
+		used := s.usedKeys()
 		response.Used = slices.DeleteFunc(request.Keys, func(key string) bool { return !used[key] })
 	}
 	return json.Marshal(response)
 }
 
 // askForUse sends rpcDiscoveryUse to nodes.
-func (f *Syncer) askForUse(ctx context.Context, ids, keys []string) []transport.Response[useResponse] {
+func (s *Service) askForUse(ctx context.Context, ids, keys []string) []transport.Response[useResponse] {
 	body, _ := json.Marshal(useRequest{Keys: keys}) // strings can always be encoded
 	return transport.QueryAllWithin(ctx, transport.RPCTimeout, ids, func(ctx context.Context, id string) (response useResponse, err error) {
-		text, err := f.cluster.Call(ctx, id, rpcDiscoveryUse, body)
+		text, err := s.cluster.Call(ctx, id, rpcDiscoveryUse, body)
 		if err == nil {
 			err = json.Unmarshal(text, &response)
 		}
@@ -127,37 +126,37 @@ func (f *Syncer) askForUse(ctx context.Context, ids, keys []string) []transport.
 	})
 }
 
-// useSurvey finds out which keys the other nodes use. Only runDiscoveryCleanup uses it.
+// useSurvey finds out which keys the other nodes use. Only runCleanup uses it.
 type useSurvey struct {
-	*Syncer
+	*Service
 	absentSince map[string]time.Time // by the ID of each member that is not alive
 }
 
-func (s *useSurvey) noteAbsences() {
-	if !s.isClustered() {
+func (u *useSurvey) noteAbsences() {
+	if !u.isClustered() {
 		return
 	}
-	alive := s.aliveNodeIDs()
+	alive := u.aliveNodeIDs()
 	absentSince := map[string]time.Time{}
-	s.cluster.State().EachNode(func(id state.NodeID, n state.Node) {
-		if !n.Removed && !slices.Contains(alive, string(id)) && !s.cluster.IsWitnessNode(string(id)) {
-			absentSince[string(id)] = timeOrNow(s.absentSince, string(id))
+	u.cluster.State().EachNode(func(id state.NodeID, n state.Node) {
+		if !n.Removed && !slices.Contains(alive, string(id)) && !u.cluster.IsWitnessNode(string(id)) {
+			absentSince[string(id)] = timeOrNow(u.absentSince, string(id))
 		}
 	})
-	s.absentSince = absentSince
+	u.absentSince = absentSince
 }
 
 // unusedByAll returns those of cleanupCandidates that no other node uses.
-func (s *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool) []string {
-	if len(candidates) == 0 || !s.isClustered() {
+func (u *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool) []string {
+	if len(candidates) == 0 || !u.isClustered() {
 		return slices.Collect(maps.Keys(candidates))
 	}
 	isIncomplete := false
-	for id, since := range s.absentSince {
-		isIncomplete = isIncomplete || (time.Since(since) < maxAbsence && !s.hasSameConfig(id))
+	for id, since := range u.absentSince {
+		isIncomplete = isIncomplete || (time.Since(since) < maxAbsence && !u.syncer.HasSameConfig(id))
 	}
-	ids := slices.DeleteFunc(s.aliveNodeIDs(), func(id string) bool { return id == s.selfID })
-	for _, response := range s.askForUse(ctx, ids, slices.Collect(maps.Keys(candidates))) {
+	ids := slices.DeleteFunc(u.aliveNodeIDs(), func(id string) bool { return id == u.coordinator.selfID })
+	for _, response := range u.askForUse(ctx, ids, slices.Collect(maps.Keys(candidates))) {
 		if response.Err != nil {
 			return nil
 		}
@@ -167,14 +166,8 @@ func (s *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool)
 		}
 	}
 	if isIncomplete { // such a node may use anything, except what has left the shared configuration
-		_, followsSharedConfig := s.keyUseFlags()
+		_, followsSharedConfig := u.keyUseFlags()
 		maps.DeleteFunc(candidates, func(_ string, wasUsed bool) bool { return !wasUsed || !followsSharedConfig })
 	}
 	return slices.Collect(maps.Keys(candidates))
-}
-
-// hasSameConfig reports whether the last configuration that a node has published is the active one of this node.
-func (f *Syncer) hasSameConfig(id string) bool {
-	c := f.newConfigComparison(id)
-	return c.other.isComparable() && bytes.Equal(c.ownRecord, c.other.value)
 }

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"bytes"
@@ -113,7 +113,7 @@ func TestEndpointsOnLateAndIsolatedNode(t *testing.T) {
 		start(3, &own)
 		simnode.Eventually(t, "the late node has the server", has(3, "127.0.0.1:1"))
 
-		c := nodes[3].syncer.discoveryCoordinator
+		c := nodes[3].pools.coordinator
 		c.mu.Lock()
 		c.leaderlessTimeout = 1
 		c.mu.Unlock()
@@ -143,36 +143,36 @@ func numberedRecords(n int) (list []config.Record) {
 	return list
 }
 
-// newSyncerWithServices returns a standalone Syncer that has found one endpoint for each of n services, and its Raft log.
-func newSyncerWithServices(t *testing.T, n int) (*Syncer, *storetest.Log) {
-	f := New(discovery.New(), nil)
+// newServiceWithEndpoints returns a standalone Service that has found one endpoint for each of n services, and its Raft log.
+func newServiceWithEndpoints(t *testing.T, n int) (*Service, *storetest.Log) {
+	pools := New(Options{Resolver: discovery.New()})
 	raft := storetest.NewLog(t)
-	f.endpoints = newTestEndpointStore(t)
-	f.endpoints.documents = raft.NewNode(nil)
-	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{}
+	pools.endpoints = newTestEndpointStore(t)
+	pools.endpoints.documents = raft.NewNode(nil)
+	pools.watches = map[state.DNSQuery]*queryWatch{}
 	for i := range n {
-		watch := &discoveryWatch{role: roleProposeResult, localResult: discovery.WatchUpdate{Records: numberedRecords(1)}}
+		watch := &queryWatch{role: roleProposeResult, localResult: discovery.WatchUpdate{Records: numberedRecords(1)}}
 		q := serviceQuery(fmt.Sprint("web", i))
 		watch.query.Question = q.Question
-		f.discoveryWatches[q] = watch
+		pools.watches[q] = watch
 	}
-	return f, raft
+	return pools, raft
 }
 
-func addCoordinator(f *Syncer, raft *storetest.Log) *discoveryCoordinator {
-	f.discoveryCoordinator = &discoveryCoordinator{
+func addCoordinator(pools *Service, raft *storetest.Log) *coordinator {
+	pools.coordinator = &coordinator{
 		selfID:         "a",
 		aliveNodeIDs:   func() []string { return []string{"a", "b"} },
 		currentNodeIDs: func() []string { return []string{"a", "b"} },
 		hasLeader:      func() bool { return true },
 		committedState: raft.State,
-		endpoints:      f.endpoints,
-		log:            f.endpoints.log,
+		endpoints:      pools.endpoints,
+		log:            pools.endpoints.log,
 		requestLookupResult: func(context.Context, string, []byte) ([]byte, error) {
 			return json.Marshal(lookupResult{Known: true, Endpoints: encodeEndpoints(numberedRecords(1))})
 		},
 	}
-	return f.discoveryCoordinator
+	return pools.coordinator
 }
 
 func TestManyServicesShareRaftWrites(t *testing.T) {
@@ -180,21 +180,21 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 	const services = 1000
 	for _, clustered := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			f, raft := newSyncerWithServices(t, services)
+			pools, raft := newServiceWithEndpoints(t, services)
 			if clustered {
-				addCoordinator(f, raft).proposeAnswers(t.Context(), f.uncommittedAnswers())
+				addCoordinator(pools, raft).proposeAnswers(t.Context(), pools.uncommittedAnswers())
 			} else {
-				go f.saveEndpoints(t.Context())
+				go pools.saveEndpoints(t.Context())
 				synctest.Wait()
 			}
-			if stored := len(f.endpoints.documents.List(endpointsKeyPrefix)); stored != services || raft.State().Index() > 2 {
+			if stored := len(pools.endpoints.documents.List(endpointsKeyPrefix)); stored != services || raft.State().Index() > 2 {
 				t.Errorf("clustered %v: %d services stored with %d writes", clustered, stored, raft.State().Index())
 			}
 			keys := map[string]bool{}
-			for q := range f.discoveryWatches {
+			for q := range pools.watches {
 				keys[endpointsKey(q)] = true
 			}
-			f.endpoints.deleteDocuments(t.Context(), keys)
+			pools.endpoints.deleteDocuments(t.Context(), keys)
 			if raft.State().HasDocuments() || raft.State().Index() > 4 {
 				t.Errorf("clustered %v: documents left: %v, %d writes", clustered, raft.State().HasDocuments(), raft.State().Index())
 			}
@@ -205,14 +205,14 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 func TestHungVoterDelaysManyServicesOnlyOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, raft := newSyncerWithServices(t, 100)
-		c := addCoordinator(f, raft)
+		pools, raft := newServiceWithEndpoints(t, 100)
+		c := addCoordinator(pools, raft)
 		c.requestLookupResult = func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
 		start := time.Now()
-		c.proposeAnswers(t.Context(), f.uncommittedAnswers())
+		c.proposeAnswers(t.Context(), pools.uncommittedAnswers())
 		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("other changes had to wait for %v", took)
 		}

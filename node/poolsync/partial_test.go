@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"bytes"
@@ -47,7 +47,7 @@ func (l *testNode) keepPeers(t *testing.T, want int) {
 func (s *testCluster) upgrade(t *testing.T, old *testNode) *testNode {
 	t.Helper()
 	var saved bytes.Buffer
-	if err := old.syncer.SaveLookupResults(&saved); err != nil {
+	if err := old.pools.SaveLookupResults(&saved); err != nil {
 		t.Fatal(err)
 	}
 	old.Stop()
@@ -80,7 +80,7 @@ func TestNewLookupsKeepServersOfFailingTargets(t *testing.T) {
 			case "reload":
 				queries := n.Balancer.DNSQueries()
 				queries[0].Timeout++ // other resolver settings start the lookups afresh
-				n.syncer.SetDNSWatches(queries)
+				n.pools.SetDNSWatches(queries)
 			}
 			n.keepPeers(t, 4)
 

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ import (
 func awaitDNSProblem(t *testing.T, n *testNode, text string) {
 	t.Helper()
 	simnode.Eventually(t, "DNS problem "+text, func() bool {
-		problems := n.syncer.DNSProblems()
+		problems := n.pools.DNSProblems()
 		return (text == "" && len(problems) == 0) || (text != "" && strings.Contains(strings.Join(problems, "\n"), text))
 	})
 }
@@ -42,7 +42,7 @@ func TestDNSFailover(t *testing.T) {
 		for _, n := range nodes {
 			awaitDNSProblem(t, n, "")
 		}
-		c := nodes[2].syncer.discoveryCoordinator
+		c := nodes[2].pools.coordinator
 		simnode.Eventually(t, "the third node stops resolving", func() bool { return c.role(c.view(), appQuery(), queryHash(appQuery())) == roleNone })
 	})
 }
@@ -61,7 +61,7 @@ func TestPartialDNSAnswerIsFollowed(t *testing.T) {
 		ns.SetHost("app.example", 1, simnode.Subnet+"11")
 		http := strings.Replace(resolvingUpstream(ns), " ipv6=off", "", 1)
 		n := s.startNode(t, 1, s.Conf(1, 1, http))
-		simnode.Eventually(t, "a committed answer", func() bool { _, ok := n.syncer.discoveryCoordinator.committedRecords(appQuery()); return ok })
+		simnode.Eventually(t, "a committed answer", func() bool { _, ok := n.pools.coordinator.committedRecords(appQuery()); return ok })
 		serve(simnode.Subnet + "11")
 		awaitDNSProblem(t, n, "fails on n1")
 		serve(simnode.Subnet + "12")

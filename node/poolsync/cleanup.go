@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 // What is stored for a name or service leaves once no node has used it for unusedAnswerTTL. Otherwise a line that returns would start
 // with addresses that may belong to another service by then. Each item has a key: that of its document, or one of the prefixes below and
-// a name. discoveryuse.go finds out which keys the nodes use.
+// a name. use.go finds out which keys the nodes use.
 
 const (
 	answerKeyPrefix    = "answer/"
@@ -35,43 +35,43 @@ func answerKey(q state.DNSQuery) string { return answerKeyPrefix + queryKey(q) }
 
 func foundNameKey(k discovery.SearchKey) string { return foundNameKeyPrefix + string(k) }
 
-// startDiscoveryCleanup starts runDiscoveryCleanup once for each time that the cluster is opened, so that reloads do not delay it.
-func (f *Syncer) startDiscoveryCleanup(followsSharedConfig bool) {
-	ctx := f.cluster.Context()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.keyUse.followsSharedConfig = followsSharedConfig
-	if f.keyUse.done != ctx.Done() {
-		f.keyUse.done = ctx.Done()
-		f.keyUse.trackedSince = time.Now()
-		f.cluster.Go("discovery cleanup", func() { f.runDiscoveryCleanup(ctx) })
+// startCleanup starts runCleanup once for each time that the cluster is opened, so that reloads do not delay it.
+func (s *Service) startCleanup(followsSharedConfig bool) {
+	ctx := s.cluster.Context()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keyUse.followsSharedConfig = followsSharedConfig
+	if s.keyUse.done != ctx.Done() {
+		s.keyUse.done = ctx.Done()
+		s.keyUse.trackedSince = time.Now()
+		s.cluster.Go("discovery cleanup", func() { s.runCleanup(ctx) })
 	}
 }
 
-func (f *Syncer) runDiscoveryCleanup(ctx context.Context) {
+func (s *Service) runCleanup(ctx context.Context) {
 	var before map[string]bool
-	survey := useSurvey{Syncer: f}
+	survey := useSurvey{Service: s}
 	for round := 0; tick.Await(ctx, cleanupInterval); round++ {
-		stored := f.storedKeys()
-		used := f.usedKeys()
-		f.forgetUnused(before, stored, used)
+		stored := s.storedKeys()
+		used := s.usedKeys()
+		s.forgetUnused(before, stored, used)
 		before = stored
 		survey.noteAbsences()
-		isDue := f.endpoints.documents.IsRaftLeader() || round%followerCleanupRounds == 0
-		if isDue && len(stored) > 0 && f.cluster.SelfCapabilities().Has(capability.Current) {
-			f.dropStored(ctx, survey.unusedByAll(ctx, f.cleanupCandidates(stored, used)))
+		isDue := s.endpoints.documents.IsRaftLeader() || round%followerCleanupRounds == 0
+		if isDue && len(stored) > 0 && s.cluster.SelfCapabilities().Has(capability.Current) {
+			s.dropStored(ctx, survey.unusedByAll(ctx, s.cleanupCandidates(stored, used)))
 		}
 	}
 }
 
 // storedKeys returns the keys of all items in the replicated state.
-func (f *Syncer) storedKeys() map[string]bool {
+func (s *Service) storedKeys() map[string]bool {
 	keys := map[string]bool{}
-	f.cluster.State().EachDNSAnswer(func(a state.DNSAnswer) { keys[answerKey(a.DNSQuery)] = true })
-	for _, e := range f.endpoints.listDocuments() {
+	s.cluster.State().EachDNSAnswer(func(a state.DNSAnswer) { keys[answerKey(a.DNSQuery)] = true })
+	for _, e := range s.endpoints.listDocuments() {
 		keys[e.Key] = true
 	}
-	stored, _, _ := foundNamesDocument.Read(f.endpoints.documents) // the names in a newer format stay
+	stored, _, _ := foundNamesDocument.Read(s.endpoints.documents) // the names in a newer format stay
 	for k := range stored.Names {
 		keys[foundNameKey(k)] = true
 	}
@@ -79,15 +79,15 @@ func (f *Syncer) storedKeys() map[string]bool {
 }
 
 // cleanupCandidates returns some of the stored keys that this node does not use, each with whether this process has used it before.
-func (f *Syncer) cleanupCandidates(stored, used map[string]bool) map[string]bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (s *Service) cleanupCandidates(stored, used map[string]bool) map[string]bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	candidates := map[string]bool{}
-	if f.keyUse.isTooYoung() {
+	if s.keyUse.isTooYoung() {
 		return nil
 	}
 	for key := range stored { // in random order, so that keys which other nodes use do not hide the rest
-		_, wasUsed := f.keyUse.releasedAt[key]
+		_, wasUsed := s.keyUse.releasedAt[key]
 		// Any other found name may be for a proxy_pass with variables, and the configuration does not tell whether that is still used.
 		mayDrop := wasUsed || !strings.HasPrefix(key, foundNameKeyPrefix)
 		if mayDrop && !used[key] && len(candidates) < maxCleanupKeys {
@@ -98,7 +98,7 @@ func (f *Syncer) cleanupCandidates(stored, used map[string]bool) map[string]bool
 }
 
 // dropStored deletes items from the replicated state. The next round repeats what fails.
-func (f *Syncer) dropStored(ctx context.Context, keys []string) {
+func (s *Service) dropStored(ctx context.Context, keys []string) {
 	if len(keys) == 0 {
 		return
 	}
@@ -109,17 +109,17 @@ func (f *Syncer) dropStored(ctx context.Context, keys []string) {
 		unused[key] = true
 	}
 	var drops state.Batch
-	f.cluster.State().EachDNSAnswer(func(a state.DNSAnswer) {
+	s.cluster.State().EachDNSAnswer(func(a state.DNSAnswer) {
 		if unused[answerKey(a.DNSQuery)] {
 			drops = append(drops, &state.DropDNSAnswer{DNSQuery: a.DNSQuery})
 		}
 	})
 	if len(drops) > 0 {
-		_, _ = f.cluster.Raft().Propose(ctx, state.Command{Actor: "resolver " + string(f.cluster.SelfID()), Change: &drops})
+		_, _ = s.cluster.Raft().Propose(ctx, state.Command{Actor: "resolver " + string(s.cluster.SelfID()), Change: &drops})
 	}
-	f.endpoints.deleteDocuments(ctx, unused)
+	s.endpoints.deleteDocuments(ctx, unused)
 	if slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, foundNameKeyPrefix) }) {
-		_, _ = foundNamesDocument.Update(ctx, f.endpoints.documents, func(stored *storedFoundNames) ([]store.Write, error) {
+		_, _ = foundNamesDocument.Update(ctx, s.endpoints.documents, func(stored *storedFoundNames) ([]store.Write, error) {
 			maps.DeleteFunc(stored.Names, func(k discovery.SearchKey, _ string) bool { return unused[foundNameKey(k)] })
 			return nil, nil
 		})
@@ -127,25 +127,25 @@ func (f *Syncer) dropStored(ctx context.Context, keys []string) {
 }
 
 // forgetUnused drops what this process has in memory about unused items. before and stored are the stored keys of two rounds.
-func (f *Syncer) forgetUnused(before, stored, used map[string]bool) {
-	f.endpoints.retainDecoded(used)
+func (s *Service) forgetUnused(before, stored, used map[string]bool) {
+	s.endpoints.retainDecoded(used)
 	for key := range before {
 		if k, ok := strings.CutPrefix(key, foundNameKeyPrefix); ok && !stored[key] && !used[key] {
-			f.resolver.FoundNames.Forget(discovery.SearchKey(k))
+			s.resolver.FoundNames.Forget(discovery.SearchKey(k))
 		}
 	}
-	f.applyMu.Lock()
-	defer f.applyMu.Unlock()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.keyUse.releasedAt, func(key string, at time.Time) bool { return !stored[key] && time.Since(at) >= unusedAnswerTTL })
-	if f.keyUse.isTooYoung() {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.keyUse.releasedAt, func(key string, at time.Time) bool { return !stored[key] && time.Since(at) >= unusedAnswerTTL })
+	if s.keyUse.isTooYoung() {
 		return
 	}
-	for _, q := range slices.Concat(slices.Collect(maps.Keys(f.inheritedRecords)), slices.Collect(maps.Keys(f.inheritedRemovedServers))) {
-		if f.discoveryWatches[q] == nil { // the configuration has changed with the upgrade
-			delete(f.inheritedRecords, q)
-			delete(f.inheritedRemovedServers, q)
+	for _, q := range slices.Concat(slices.Collect(maps.Keys(s.inheritedRecords)), slices.Collect(maps.Keys(s.inheritedRemovedServers))) {
+		if s.watches[q] == nil { // the configuration has changed with the upgrade
+			delete(s.inheritedRecords, q)
+			delete(s.inheritedRemovedServers, q)
 		}
 	}
 }

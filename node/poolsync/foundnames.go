@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"context"
@@ -31,19 +31,20 @@ type storedFoundNames struct {
 
 var foundNamesDocument = store.Document[storedFoundNames]{Key: "found-names", Version: 1}
 
-// loadFoundNames passes the stored names to the resolver if they have changed.
-func (f *Syncer) loadFoundNames() {
-	if f.endpoints.documents.Revision(foundNamesDocument.Key) == f.foundNamesRevision.Load() {
+// LoadFoundNames passes the stored names to the resolver if they have changed. It must be called for each committed state, before the
+// lookups that follow from that state begin.
+func (s *Service) LoadFoundNames() {
+	if s.endpoints.documents.Revision(foundNamesDocument.Key) == s.foundNamesRevision.Load() {
 		return
 	}
-	stored, revision, _ := foundNamesDocument.Read(f.endpoints.documents) // without a readable document, the node relies on its own names
-	f.resolver.FoundNames.Load(stored.Names)
-	f.foundNamesRevision.Store(revision)
+	stored, revision, _ := foundNamesDocument.Read(s.endpoints.documents) // without a readable document, the node relies on its own names
+	s.resolver.FoundNames.Load(stored.Names)
+	s.foundNamesRevision.Store(revision)
 }
 
 // saveFoundNames stores the names that this node has found, until ctx is done.
-func (f *Syncer) saveFoundNames(ctx context.Context) {
-	names := &f.resolver.FoundNames
+func (s *Service) saveFoundNames(ctx context.Context) {
+	names := &s.resolver.FoundNames
 	for ctx.Err() == nil {
 		changed := names.Changed()
 		unsaved := names.Unsaved()
@@ -54,17 +55,17 @@ func (f *Syncer) saveFoundNames(ctx context.Context) {
 			}
 			continue
 		}
-		if f.storeFoundNames(ctx, unsaved) == nil { // otherwise the next round repeats the write
+		if s.storeFoundNames(ctx, unsaved) == nil { // otherwise the next round repeats the write
 			names.Load(unsaved)
 		}
 		tick.Sleep(ctx, foundNamesWritePause)
 	}
 }
 
-func (f *Syncer) storeFoundNames(ctx context.Context, names map[discovery.SearchKey]string) error {
+func (s *Service) storeFoundNames(ctx context.Context, names map[discovery.SearchKey]string) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	_, err := foundNamesDocument.Update(ctx, f.endpoints.documents, func(stored *storedFoundNames) ([]store.Write, error) {
+	_, err := foundNamesDocument.Update(ctx, s.endpoints.documents, func(stored *storedFoundNames) ([]store.Write, error) {
 		return nil, stored.add(names)
 	})
 	return err
@@ -88,70 +89,70 @@ func (s *storedFoundNames) add(added map[discovery.SearchKey]string) error {
 }
 
 // rememberFoundName records the domain in which this node has found a name, once the servers from there are the ones in use.
-func (f *Syncer) rememberFoundName(watch *discoveryWatch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	result := f.resultOf(watch)
+func (s *Service) rememberFoundName(watch *queryWatch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	result := s.resultOf(watch)
 	search := result.Search
 	if search.FoundName == "" || len(result.Records) == 0 || result.Failure == discovery.TotalFailure {
 		return
 	}
-	if f.discoveryCoordinator != nil {
-		committed, _ := f.committedRecords(&watch.query)
-		mayOverwrite := watch.role&roleProposeResult != 0 || f.resolver.FoundNames.Get(search.Key) == ""
+	if s.coordinator != nil {
+		committed, _ := s.committedRecords(&watch.query)
+		mayOverwrite := watch.role&roleProposeResult != 0 || s.resolver.FoundNames.Get(search.Key) == ""
 		if !mayOverwrite || !sharesServer(committed, result.Records) {
 			return
 		}
 	}
-	f.resolver.FoundNames.Set(search.Key, search.FoundName)
+	s.resolver.FoundNames.Set(search.Key, search.FoundName)
 }
 
-// resultOf returns this node's latest lookup result for a watch, with the servers in use for the lookups that have failed. f.mu must be held.
-func (f *Syncer) resultOf(watch *discoveryWatch) discovery.WatchUpdate {
-	if f.hasSkippedFoundName(watch) {
+// resultOf returns this node's latest lookup result for a watch, with the servers in use for the lookups that have failed. s.mu must be held.
+func (s *Service) resultOf(watch *queryWatch) discovery.WatchUpdate {
+	if s.hasSkippedFoundName(watch) {
 		return discovery.WatchUpdate{Err: watch.localResult.Search.Err, Failure: discovery.TotalFailure}
 	}
 	if len(watch.localResult.Unanswered) == 0 && watch.localResult.Failure == discovery.NoFailure {
 		return watch.localResult
 	}
-	return watch.localResult.KeepUnanswered(f.recordsInUse(watch))
+	return watch.localResult.KeepUnanswered(s.recordsInUse(watch))
 }
 
 // hasSkippedFoundName reports whether a result is from a later search domain only because the right one has failed. That happens if
-// the lookup ran before this node knew the domain. f.mu must be held.
-func (f *Syncer) hasSkippedFoundName(watch *discoveryWatch) bool {
+// the lookup ran before this node knew the domain. s.mu must be held.
+func (s *Service) hasSkippedFoundName(watch *queryWatch) bool {
 	q := &watch.query
 	result := &watch.localResult
 	if len(result.Search.Skipped) == 0 {
 		return false
 	}
-	if name := f.resolver.FoundNames.Get(result.Search.Key); name != "" {
+	if name := s.resolver.FoundNames.Get(result.Search.Key); name != "" {
 		return slices.Contains(result.Search.Skipped, name)
 	}
 	// An earlier release has stored the servers, or the list of domains has changed.
 	// Only the addresses tell whether the domain is the same.
-	known, ok := f.inheritedRecords[dnsQueryOf(*q)]
+	known, ok := s.inheritedRecords[dnsQueryOf(*q)]
 	if !ok {
-		known, _ = f.committedRecords(q)
+		known, _ = s.committedRecords(q)
 	}
 	if len(known) == 0 || sharesServer(known, result.Records) {
 		return false
 	}
-	f.beginUnknownDomainWait(watch)
+	s.beginUnknownDomainWait(watch)
 	return time.Now().Before(watch.unknownDomainWaitEnd)
 }
 
-// beginUnknownDomainWait starts the wait, unless that has been done since a domain began to fail. f.mu must be held.
-func (f *Syncer) beginUnknownDomainWait(watch *discoveryWatch) {
-	if !watch.unknownDomainWaitEnd.IsZero() || f.cluster == nil {
+// beginUnknownDomainWait starts the wait, unless that has been done since a domain began to fail. s.mu must be held.
+func (s *Service) beginUnknownDomainWait(watch *queryWatch) {
+	if !watch.unknownDomainWaitEnd.IsZero() || s.cluster == nil {
 		return
 	}
 	watch.unknownDomainWaitEnd = time.Now().Add(unknownDomainWait)
 	time.AfterFunc(unknownDomainWait, func() {
-		defer f.cluster.Tasks().Recover("DNS search")
-		if f.cluster.Context().Err() == nil {
-			f.reassignLookupRoles()
-			f.wakeResultWriters()
+		defer s.cluster.Tasks().Recover("DNS search")
+		if s.cluster.Context().Err() == nil {
+			s.ReassignLookupRoles()
+			s.wakeResultWriters()
 		}
 	})
 }

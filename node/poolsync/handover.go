@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"encoding/json"
@@ -21,7 +21,7 @@ import (
 
 // savedLookups is what the old process passes to the new one.
 type savedLookups struct {
-	Leaderless bool                  `json:"leaderless"` // see discoveryCoordinator.isLeaderless
+	Leaderless bool                  `json:"leaderless"` // see coordinator.isLeaderless
 	Results    []savedLookupResult   `json:"results"`
 	Removed    []savedRemovedServers `json:"removed,omitempty"` // one for each query with drain_removed
 
@@ -38,28 +38,28 @@ type savedLookupResult struct {
 	Endpoints []byte `json:"endpoints"` // see encodeEndpoints
 }
 
-// SaveLookupResults writes the servers of the names for which this node uses its own lookups. f may be nil.
-func (f *Syncer) SaveLookupResults(w io.Writer) error {
-	if f == nil {
+// SaveLookupResults writes the servers of the names for which this node uses its own lookups. s may be nil.
+func (s *Service) SaveLookupResults(w io.Writer) error {
+	if s == nil {
 		return nil
 	}
-	f.mu.Lock()
-	watches := slices.Collect(maps.Values(f.discoveryWatches))
-	watches = slices.DeleteFunc(watches, func(watch *discoveryWatch) bool { return watch.role&roleUseLocalResult == 0 })
-	f.mu.Unlock()
-	saved := savedLookups{Leaderless: f.discoveryCoordinator.view().leaderless, FoundNames: f.resolver.FoundNames.All()}
+	s.mu.Lock()
+	watches := slices.Collect(maps.Values(s.watches))
+	watches = slices.DeleteFunc(watches, func(watch *queryWatch) bool { return watch.role&roleUseLocalResult == 0 })
+	s.mu.Unlock()
+	saved := savedLookups{Leaderless: s.coordinator.view().leaderless, FoundNames: s.resolver.FoundNames.All()}
 	for _, watch := range watches {
-		if records, ok := f.activeRecords(watch); ok {
+		if records, ok := s.activeRecords(watch); ok {
 			q := dnsQueryOf(watch.query)
 			request := lookupRequest{DNSQuery: q, Selector: q.Discovery}
 			saved.Results = append(saved.Results, savedLookupResult{lookupRequest: request, Endpoints: encodeEndpoints(records)})
 		}
 	}
-	for _, q := range f.Balancer.DNSQueries() {
+	for _, q := range s.balancer.DNSQueries() {
 		if q.DrainsRemoved {
 			saved.Removed = append(saved.Removed, savedRemovedServers{
 				lookupRequest: lookupRequest{DNSQuery: dnsQueryOf(q), Selector: q.Discovery},
-				Servers:       f.Balancer.RemovedServers(q.Upstream, q.Question),
+				Servers:       s.balancer.RemovedServers(q.Upstream, q.Question),
 			})
 		}
 	}
@@ -68,7 +68,7 @@ func (f *Syncer) SaveLookupResults(w io.Writer) error {
 
 // LoadLookupResults loads the output of the old process's SaveLookupResults. It must be called after Attach, and before the first
 // configuration starts.
-func (f *Syncer) LoadLookupResults(text []byte) error {
+func (s *Service) LoadLookupResults(text []byte) error {
 	if len(text) == 0 {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (f *Syncer) LoadLookupResults(text []byte) error {
 		return fmt.Errorf("decode lookup results: %w", err)
 	}
 	for k, name := range saved.FoundNames {
-		f.resolver.FoundNames.Set(k, name)
+		s.resolver.FoundNames.Set(k, name)
 	}
 	inherited := map[state.DNSQuery][]config.Record{}
 	for _, result := range saved.Results {
@@ -88,44 +88,44 @@ func (f *Syncer) LoadLookupResults(text []byte) error {
 		result.DNSQuery.Discovery = result.Selector
 		inherited[result.DNSQuery] = records
 	}
-	if c := f.discoveryCoordinator; c != nil && saved.Leaderless {
+	if c := s.coordinator; c != nil && saved.Leaderless {
 		c.mu.Lock()
 		c.lastLeaderSeen = time.Now().Add(-c.leaderlessTimeout)
 		c.mu.Unlock()
 	}
-	f.applyMu.Lock()
-	defer f.applyMu.Unlock()
-	f.inheritedRemovedServers = map[state.DNSQuery][]upstream.RemovedServer{}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	s.inheritedRemovedServers = map[state.DNSQuery][]upstream.RemovedServer{}
 	for _, removed := range saved.Removed {
 		removed.DNSQuery.Discovery = removed.Selector
-		f.inheritedRemovedServers[removed.DNSQuery] = removed.Servers
+		s.inheritedRemovedServers[removed.DNSQuery] = removed.Servers
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.inheritedRecords = inherited
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inheritedRecords = inherited
 	return nil
 }
 
 // inheritedRecordsOf returns the old process's records for a watch. It drops them once they are superseded by a lookup of this
 // process, or by the committed answer.
-func (f *Syncer) inheritedRecordsOf(watch *discoveryWatch) ([]config.Record, bool) {
+func (s *Service) inheritedRecordsOf(watch *queryWatch) ([]config.Record, bool) {
 	q := dnsQueryOf(watch.query)
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if watch.localResultNewerThanRaft || watch.role&roleUseLocalResult == 0 {
-		delete(f.inheritedRecords, q)
+		delete(s.inheritedRecords, q)
 	}
-	records, ok := f.inheritedRecords[q]
+	records, ok := s.inheritedRecords[q]
 	return records, ok
 }
 
 // initialRecords returns the records with which an upstream starts. Those of the old process come first, so that drain_removed
 // notices the servers that the first lookup of this process lacks.
-func (f *Syncer) initialRecords(q *lb.DNSQuery) ([]config.Record, bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if records, ok := f.inheritedRecords[dnsQueryOf(*q)]; ok {
+func (s *Service) initialRecords(q *lb.DNSQuery) ([]config.Record, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if records, ok := s.inheritedRecords[dnsQueryOf(*q)]; ok {
 		return records, true
 	}
-	return f.committedRecords(q)
+	return s.committedRecords(q)
 }

@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"bytes"
@@ -123,7 +123,7 @@ func TestLeaderlessTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		led := true
-		c := &discoveryCoordinator{hasLeader: func() bool { return led }, leaderlessTimeout: leaderlessTimeout}
+		c := &coordinator{hasLeader: func() bool { return led }, leaderlessTimeout: leaderlessTimeout}
 		for _, step := range []struct {
 			after time.Duration
 			led   bool
@@ -153,26 +153,26 @@ func TestStaleLocalDNSResultIsDropped(t *testing.T) {
 	s := appQuery()
 	own := []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
 	committed := []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")}}}
-	f, logged := newLeaderlessSync(t, s, committed)
+	pools, logged := newLeaderlessService(t, s, committed)
 	ns := dnstest.Start(t)
 	ns.SetHost("app.example", 1, "10.0.0.1")
 	resolver := &config.Resolver{Servers: []string{ns.Addr}, NoIPv6: true}
-	f.SetDNSWatches([]lb.DNSQuery{{Upstream: s.Upstream, Query: config.Query{Question: s.Question, Resolver: resolver, Timeout: time.Second}}})
+	pools.SetDNSWatches([]lb.DNSQuery{{Upstream: s.Upstream, Query: config.Query{Question: s.Question, Resolver: resolver, Timeout: time.Second}}})
 	holds := func(want []config.Record) func() bool {
 		return func() bool {
-			records, _ := f.activeRecords(f.discoveryWatches[s])
+			records, _ := pools.activeRecords(pools.watches[s])
 			return sameRecords(records, want)
 		}
 	}
 	simnode.Eventually(t, "its own answer", holds(own))
-	f.discoveryCoordinator.hasLeader = func() bool { return true }
-	f.reassignLookupRoles()
+	pools.coordinator.hasLeader = func() bool { return true }
+	pools.ReassignLookupRoles()
 	if !holds(committed)() {
 		t.Error("what was agreed on is not in force")
 	}
 	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
-	f.discoveryCoordinator.hasLeader = func() bool { return false }
-	f.reassignLookupRoles()
+	pools.coordinator.hasLeader = func() bool { return false }
+	pools.ReassignLookupRoles()
 	logged.Wait(t, `(2: Server failure) in upstream "app", addresses known: 2`)
 	if !holds(committed)() {
 		t.Error("what the node heard before is in force")
@@ -196,20 +196,20 @@ func TestLocalResultIsKeptUntilCommitted(t *testing.T) {
 		"never committed": {{time.Hour, older, own}, {time.Hour, other, own}, {0, other, other}},
 	} {
 		q := appQuery()
-		f, _ := newLeaderlessSync(t, q, at(older))
-		watch := &discoveryWatch{query: lb.DNSQuery{Upstream: q.Upstream, Query: config.Query{Question: q.Question}}, stopLookups: func() {}}
-		f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{q: watch}
-		f.reassignLookupRoles()
-		f.onLookupUpdate(watch, discovery.WatchUpdate{Records: at(own)})
-		c := f.discoveryCoordinator
+		pools, _ := newLeaderlessService(t, q, at(older))
+		watch := &queryWatch{query: lb.DNSQuery{Upstream: q.Upstream, Query: config.Query{Question: q.Question}}, stopLookups: func() {}}
+		pools.watches = map[state.DNSQuery]*queryWatch{q: watch}
+		pools.ReassignLookupRoles()
+		pools.onLookupUpdate(watch, discovery.WatchUpdate{Records: at(own)})
+		c := pools.coordinator
 		c.hasLeader = func() bool { return true }
 		for _, step := range steps {
 			raft := simnode.State{State: &state.State{}}
 			raft.MustApply(t, &state.PutDNSAnswer{DNSQuery: q, Records: at(step.committed)})
 			c.committedState = func() *state.State { return raft.State }
 			c.handoverTimeout = step.timeout
-			f.reassignLookupRoles()
-			if got, _ := f.activeRecords(watch); !sameRecords(got, at(step.want)) {
+			pools.ReassignLookupRoles()
+			if got, _ := pools.activeRecords(watch); !sameRecords(got, at(step.want)) {
 				t.Errorf("%s: %+v: got %v", name, step, got)
 			}
 		}
@@ -223,15 +223,15 @@ func TestFailingNodeKeepsCommittedServers(t *testing.T) {
 		return []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr(addr)}}}
 	}
 	s := appQuery()
-	f, _ := newLeaderlessSync(t, s, at("10.0.0.2"))
-	watch := &discoveryWatch{query: lb.DNSQuery{Upstream: s.Upstream, Query: config.Query{Question: s.Question}}, role: rolePerformLookup | roleUseLocalResult}
+	pools, _ := newLeaderlessService(t, s, at("10.0.0.2"))
+	watch := &queryWatch{query: lb.DNSQuery{Upstream: s.Upstream, Query: config.Query{Question: s.Question}}, role: rolePerformLookup | roleUseLocalResult}
 	for _, step := range []struct {
 		local   string
 		failure discovery.FailureExtent
 		want    string
 	}{{"10.0.0.1", discovery.TotalFailure, "10.0.0.2"}, {"10.0.0.3", discovery.NoFailure, "10.0.0.3"}, {"10.0.0.3", discovery.TotalFailure, "10.0.0.3"}} {
-		f.onLookupUpdate(watch, discovery.WatchUpdate{Records: at(step.local), Failure: step.failure})
-		if got, _ := f.activeRecords(watch); !sameRecords(got, at(step.want)) {
+		pools.onLookupUpdate(watch, discovery.WatchUpdate{Records: at(step.local), Failure: step.failure})
+		if got, _ := pools.activeRecords(watch); !sameRecords(got, at(step.want)) {
 			t.Errorf("%+v: %v", step, got)
 		}
 	}
@@ -241,14 +241,14 @@ func TestFailingNodeKeepsCommittedServers(t *testing.T) {
 func TestDNSErrorIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	s := appQuery()
-	f, logged := newLeaderlessSync(t, s, nil)
-	known := &discoveryWatch{query: lb.DNSQuery{Upstream: s.Upstream, Query: config.Query{Question: s.Question}}}
+	pools, logged := newLeaderlessService(t, s, nil)
+	known := &queryWatch{query: lb.DNSQuery{Upstream: s.Upstream, Query: config.Query{Question: s.Question}}}
 	failed := func(code discovery.ErrorCode) error { return &discovery.Error{Code: code} }
 	for _, err := range []error{
 		failed(discovery.TimedOut), fmt.Errorf("%w, and 3 more", failed(discovery.TimedOut)),
 		fmt.Errorf("target one.example: %w", failed(discovery.TimedOut)), failed(discovery.ServerFailure), nil, nil,
 	} {
-		f.onLookupUpdate(known, discovery.WatchUpdate{Records: []config.Record{{}}, Err: err})
+		pools.onLookupUpdate(known, discovery.WatchUpdate{Records: []config.Record{{}}, Err: err})
 	}
 	for _, line := range []struct {
 		text string
@@ -260,26 +260,26 @@ func TestDNSErrorIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// newLeaderlessSync returns the Syncer and log of a node that has a committed answer, no resolver role and no
+// newLeaderlessService returns the Service and log of a node that has a committed answer, no resolver role and no
 // leader.
-func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) (*Syncer, *simnode.Output) {
+func newLeaderlessService(t *testing.T, s state.DNSQuery, records []config.Record) (*Service, *simnode.Output) {
 	t.Helper()
 	logged := &simnode.Output{}
-	f := New(discovery.New(), errorlog.NewFuncLogger(errorlog.Notice, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(logged, message) }))
-	var err error
-	f.Balancer, err = lb.New(lb.Options{})
+	log := errorlog.NewFuncLogger(errorlog.Notice, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(logged, message) })
+	balancer, err := lb.New(lb.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+	pools := New(Options{Balancer: balancer, Resolver: discovery.New(), Log: log})
 	t.Cleanup(func() {
-		f.Close()
-		if err := f.Balancer.Close(); err != nil {
+		pools.Close()
+		if err := balancer.Close(); err != nil {
 			t.Error(err)
 		}
 	})
 	a := simnode.State{State: &state.State{}}
 	a.MustApply(t, &state.PutDNSAnswer{DNSQuery: s, Records: records})
-	f.discoveryCoordinator = &discoveryCoordinator{
+	pools.coordinator = &coordinator{
 		selfID:            "c",
 		aliveNodeIDs:      func() []string { return []string{"a", "b"} },
 		currentNodeIDs:    func() []string { return []string{"a", "b"} },
@@ -289,22 +289,22 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 		leaderlessTimeout: 1,
 		wakeup:            make(chan struct{}, 1),
 	}
-	return f, logged
+	return pools, logged
 }
 
 func TestPanicInRoleAssignmentReleasesLocks(t *testing.T) {
 	t.Parallel()
 	q := appQuery()
-	f, _ := newLeaderlessSync(t, q, nil)
-	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{q: {}}
-	f.discoveryCoordinator.committedState = func() *state.State { panic("injected") }
+	pools, _ := newLeaderlessService(t, q, nil)
+	pools.watches = map[state.DNSQuery]*queryWatch{q: {}}
+	pools.coordinator.committedState = func() *state.State { panic("injected") }
 	func() {
 		defer func() { _ = recover() }()
-		f.reassignLookupRoles()
+		pools.ReassignLookupRoles()
 		t.Error("no panic")
 	}()
-	if !f.mu.TryLock() {
+	if !pools.mu.TryLock() {
 		t.Error("the mutex is still held")
 	}
-	f.mu.Unlock()
+	pools.mu.Unlock()
 }

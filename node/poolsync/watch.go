@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"errors"
@@ -18,14 +18,14 @@ import (
 // Startup does not wait, because there is no previous configuration to serve clients meanwhile.
 const reloadDNSWaitTimeout = 2 * time.Second
 
-// discoveryWatch is a DNS name, or a service of a discovery provider, in the active configuration.
-type discoveryWatch struct {
+// queryWatch is a DNS name, or a service of a discovery provider, in the active configuration.
+type queryWatch struct {
 	query       lb.DNSQuery
 	hash        uint64 // queryHash of query
 	role        lookupRole
 	stopLookups func()                // nil if this node does not resolve the name
-	localResult discovery.WatchUpdate // this node's latest lookup result; see Syncer.resultOf
-	// appliedRecords is what the balancer has, if hasAppliedRecords is set; see Syncer.recordsInUse.
+	localResult discovery.WatchUpdate // this node's latest lookup result; see Service.resultOf
+	// appliedRecords is what the balancer has, if hasAppliedRecords is set; see Service.recordsInUse.
 	appliedRecords    []config.Record
 	hasAppliedRecords bool
 	// localResultNewerThanRaft means that this node's lookup result is newer than the DNS records committed to Raft. It is
@@ -35,8 +35,8 @@ type discoveryWatch struct {
 	// localResultNeededAt is the last time at which there was no leader or no committed answer; see isAwaitingHandover.
 	localResultNeededAt time.Time
 
-	lookupRequestedUntil time.Time // see Syncer.requestLookup
-	unknownDomainWaitEnd time.Time // see Syncer.beginUnknownDomainWait
+	lookupRequestedUntil time.Time // see Service.requestLookup
+	unknownDomainWaitEnd time.Time // see Service.beginUnknownDomainWait
 	flaps                flapDetector
 }
 
@@ -46,20 +46,20 @@ func dnsQueryOf(q lb.DNSQuery) state.DNSQuery {
 }
 
 // providerOf returns the provider that answers a query.
-func (f *Syncer) providerOf(q *lb.DNSQuery) discovery.Provider {
+func (s *Service) providerOf(q *lb.DNSQuery) discovery.Provider {
 	switch {
-	case f.isLocal(q):
-		return f.LocalProvider
+	case s.isLocal(q):
+		return s.localProvider
 	case q.Provider != nil:
-		return &f.ServiceRegistries
+		return &s.registries
 	}
-	return f.resolver
+	return s.resolver
 }
 
 // CheckProviders returns an error if the files of one of cfg's discovery providers cannot be used.
-func (f *Syncer) CheckProviders(cfg *config.Config) error {
+func (s *Service) CheckProviders(cfg *config.Config) error {
 	for _, p := range cfg.Providers {
-		if err := f.ServiceRegistries.CheckCredentialFiles(p); err != nil {
+		if err := s.registries.CheckCredentialFiles(p); err != nil {
 			return cfg.RedactError(p.Pos.Errorf("discovery provider %q: %v", p.Name, err))
 		}
 	}
@@ -67,19 +67,19 @@ func (f *Syncer) CheckProviders(cfg *config.Config) error {
 }
 
 // committedRecords returns the records of a query in the Raft state.
-func (f *Syncer) committedRecords(q *lb.DNSQuery) ([]config.Record, bool) {
-	if f.storesEndpoints(q) {
-		return f.endpoints.get(dnsQueryOf(*q))
+func (s *Service) committedRecords(q *lb.DNSQuery) ([]config.Record, bool) {
+	if s.storesEndpoints(q) {
+		return s.endpoints.get(dnsQueryOf(*q))
 	}
-	return f.discoveryCoordinator.committedRecords(dnsQueryOf(*q))
+	return s.coordinator.committedRecords(dnsQueryOf(*q))
 }
 
 // SetDNSWatches replaces the set of DNS names and services that are kept resolved. Those in both the old and the new
 // set keep their results.
-func (f *Syncer) SetDNSWatches(queries []lb.DNSQuery) {
-	f.watchMu.Lock()
-	defer f.watchMu.Unlock()
-	before := f.replaceWatches(f.setLocalWatches(queries))
+func (s *Service) SetDNSWatches(queries []lb.DNSQuery) {
+	s.watchMu.Lock()
+	defer s.watchMu.Unlock()
+	before := s.replaceWatches(s.setLocalWatches(queries))
 	defer func() { // only after the new watches have started, so that they take over the running lookups
 		for _, old := range before {
 			if old.stopLookups != nil {
@@ -87,19 +87,19 @@ func (f *Syncer) SetDNSWatches(queries []lb.DNSQuery) {
 			}
 		}
 	}()
-	f.pruneRemovalStates()
-	f.applyLookupRoles()
+	s.pruneRemovalStates()
+	s.applyLookupRoles()
 }
 
 // replaceWatches creates a watch without a role for each query, and returns the previous watches.
-func (f *Syncer) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*discoveryWatch {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	before := f.discoveryWatches
-	f.discoveryWatches = make(map[state.DNSQuery]*discoveryWatch, len(queries))
+func (s *Service) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*queryWatch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.watches
+	s.watches = make(map[state.DNSQuery]*queryWatch, len(queries))
 	for _, q := range queries {
 		key := dnsQueryOf(q)
-		watch := &discoveryWatch{query: q, hash: queryHash(key), role: roleNone}
+		watch := &queryWatch{query: q, hash: queryHash(key), role: roleNone}
 		if old := before[key]; old != nil {
 			watch.localResultNewerThanRaft = old.localResultNewerThanRaft
 			watch.localResultNeededAt = old.localResultNeededAt
@@ -108,33 +108,33 @@ func (f *Syncer) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*disco
 			watch.flaps = old.flaps
 			watch.appliedRecords = old.appliedRecords
 			watch.hasAppliedRecords = old.hasAppliedRecords
-			result := f.resultOf(old)
+			result := s.resultOf(old)
 			if old.localResultNewerThanRaft && result.IsResolved() { // with other resolver settings, the lookups start afresh
-				f.inheritedRecords[key] = result.Records
+				s.inheritedRecords[key] = result.Records
 			}
 		}
-		f.discoveryWatches[key] = watch
+		s.watches[key] = watch
 	}
-	maps.DeleteFunc(f.lookupErrors, func(q state.DNSQuery, _ string) bool { return f.discoveryWatches[q] == nil })
+	maps.DeleteFunc(s.lookupErrors, func(q state.DNSQuery, _ string) bool { return s.watches[q] == nil })
 	for key, old := range before {
-		f.noteReleasedKeys(old, f.discoveryWatches[key])
-		if f.discoveryWatches[key] == nil {
-			delete(f.inheritedRecords, key)
+		s.noteReleasedKeys(old, s.watches[key])
+		if s.watches[key] == nil {
+			delete(s.inheritedRecords, key)
 		}
 	}
 	return before
 }
 
-// updateRoles sets the role of each watch, and returns those whose lookups must begin or end. f.watchMu must be held.
-func (f *Syncer) updateRoles() (begin, end []*discoveryWatch) {
-	view := f.discoveryCoordinator.view()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for key, watch := range f.discoveryWatches {
-		role := f.discoveryCoordinator.role(view, key, watch.hash)
+// updateRoles sets the role of each watch, and returns those whose lookups must begin or end. s.watchMu must be held.
+func (s *Service) updateRoles() (begin, end []*queryWatch) {
+	view := s.coordinator.view()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, watch := range s.watches {
+		role := s.coordinator.role(view, key, watch.hash)
 		if role&roleUseLocalResult != 0 {
 			watch.localResultNeededAt = time.Now()
-		} else if f.isAwaitingHandover(watch) {
+		} else if s.isAwaitingHandover(watch) {
 			role |= rolePerformLookup | roleUseLocalResult
 		}
 		if time.Now().Before(watch.lookupRequestedUntil) {
@@ -150,53 +150,53 @@ func (f *Syncer) updateRoles() (begin, end []*discoveryWatch) {
 	return begin, end
 }
 
-// applyLookupRoles starts and stops lookups according to this node's current role for each name. f.watchMu must be held.
-func (f *Syncer) applyLookupRoles() {
-	begin, end := f.updateRoles()
+// applyLookupRoles starts and stops lookups according to this node's current role for each name. s.watchMu must be held.
+func (s *Service) applyLookupRoles() {
+	begin, end := s.updateRoles()
 	for _, watch := range begin {
 		query := watch.query.Query
-		query.Stored = f.storedRecords(watch)
-		watch.stopLookups = f.providerOf(&watch.query).Watch(query, func(update discovery.WatchUpdate) { f.onLookupUpdate(watch, update) })
+		query.Stored = s.storedRecords(watch)
+		watch.stopLookups = s.providerOf(&watch.query).Watch(query, func(update discovery.WatchUpdate) { s.onLookupUpdate(watch, update) })
 	}
 	for _, watch := range end {
 		watch.stopLookups()
 		watch.stopLookups = nil
-		f.clearLookupResult(watch)
+		s.clearLookupResult(watch)
 	}
-	for _, watch := range f.discoveryWatches { // f.mu is not needed: the map changes only under watchMu
-		f.applyRecords(watch)
+	for _, watch := range s.watches { // s.mu is not needed: the map changes only under watchMu
+		s.applyRecords(watch)
 	}
 }
 
 // isAwaitingHandover reports whether a node should keep using its own lookup result although there is a leader and a
 // committed answer. That answer may date from before the election, and switching to it would briefly restore removed
-// servers. f.mu must be held.
-func (f *Syncer) isAwaitingHandover(watch *discoveryWatch) bool {
-	if !watch.localResultNewerThanRaft || time.Since(watch.localResultNeededAt) >= f.discoveryCoordinator.handoverTimeout {
+// servers. s.mu must be held.
+func (s *Service) isAwaitingHandover(watch *queryWatch) bool {
+	if !watch.localResultNewerThanRaft || time.Since(watch.localResultNeededAt) >= s.coordinator.handoverTimeout {
 		return false
 	}
-	committed, _ := f.committedRecords(&watch.query)
-	return !sameRecords(committed, f.resultOf(watch).Records)
+	committed, _ := s.committedRecords(&watch.query)
+	return !sameRecords(committed, s.resultOf(watch).Records)
 }
 
 // clearLookupResult drops this node's lookup result for a name that it no longer resolves. If it later resolves the name
 // again, the DNS answer in the Raft state will be newer than that result.
-func (f *Syncer) clearLookupResult(watch *discoveryWatch) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (s *Service) clearLookupResult(watch *queryWatch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	watch.localResult = discovery.WatchUpdate{}
-	delete(f.lookupErrors, dnsQueryOf(watch.query))
+	delete(s.lookupErrors, dnsQueryOf(watch.query))
 }
 
 // activeRecords returns the DNS records that the balancer should use for a name: those committed to Raft, or this
 // node's own lookup result if it has roleUseLocalResult. ok reports whether any are known.
-func (f *Syncer) activeRecords(watch *discoveryWatch) (records []config.Record, ok bool) {
-	result, usable, isNewest := f.checkLocalResult(watch)
-	if inherited, ok := f.inheritedRecordsOf(watch); ok {
+func (s *Service) activeRecords(watch *queryWatch) (records []config.Record, ok bool) {
+	result, usable, isNewest := s.checkLocalResult(watch)
+	if inherited, ok := s.inheritedRecordsOf(watch); ok {
 		return inherited, true
 	}
 	if !isNewest {
-		records, ok = f.committedRecords(&watch.query)
+		records, ok = s.committedRecords(&watch.query)
 		if ok || !usable {
 			return records, ok
 		}
@@ -206,10 +206,10 @@ func (f *Syncer) activeRecords(watch *discoveryWatch) (records []config.Record, 
 
 // checkLocalResult returns this node's lookup result for a name, whether the node may use it, and whether it is newer than
 // the committed one.
-func (f *Syncer) checkLocalResult(watch *discoveryWatch) (result discovery.WatchUpdate, usable, isNewest bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	result = f.resultOf(watch)
+func (s *Service) checkLocalResult(watch *queryWatch) (result discovery.WatchUpdate, usable, isNewest bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	result = s.resultOf(watch)
 	usable = watch.role&roleUseLocalResult != 0 && result.IsResolved()
 	isNewest = usable && (watch.localResultNewerThanRaft || result.Failure != discovery.TotalFailure)
 	watch.localResultNewerThanRaft = isNewest
@@ -217,85 +217,82 @@ func (f *Syncer) checkLocalResult(watch *discoveryWatch) (result discovery.Watch
 }
 
 // applyRecords passes the current DNS or service discovery records of a watched name to the balancer.
-func (f *Syncer) applyRecords(watch *discoveryWatch) {
-	f.applyMu.Lock()
-	defer f.applyMu.Unlock()
-	f.rememberFoundName(watch)
+func (s *Service) applyRecords(watch *queryWatch) {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	s.rememberFoundName(watch)
 	q := &watch.query
 	var err error
-	if q.DrainsRemoved && f.endpoints != nil {
-		err = f.applyWithRemovedServers(watch)
-	} else if records, ok := f.activeRecords(watch); ok {
-		err = f.setAnswer(watch, records)
+	if q.DrainsRemoved && s.endpoints != nil {
+		err = s.applyWithRemovedServers(watch)
+	} else if records, ok := s.activeRecords(watch); ok {
+		err = s.setAnswer(watch, records)
 	}
 	if err != nil {
-		f.log.Logf(errorlog.Alert, 0, "cannot update upstream servers from the lookup result for %s: %v", q.Question, err)
+		s.log.Logf(errorlog.Alert, 0, "cannot update upstream servers from the lookup result for %s: %v", q.Question, err)
 	}
 }
 
-// setAnswer passes the records of a watch to the balancer. f.applyMu must be held.
-func (f *Syncer) setAnswer(watch *discoveryWatch, records []config.Record) error {
-	err := f.Balancer.SetDNSAnswer(watch.query.Upstream, watch.query.Question, records)
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// setAnswer passes the records of a watch to the balancer. s.applyMu must be held.
+func (s *Service) setAnswer(watch *queryWatch, records []config.Record) error {
+	err := s.balancer.SetDNSAnswer(watch.query.Upstream, watch.query.Question, records)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	watch.appliedRecords = records
 	watch.hasAppliedRecords = true
 	return err
 }
 
-// recordsInUse returns the records that the balancer has for a watch, or with which it starts. f.mu must be held.
-func (f *Syncer) recordsInUse(watch *discoveryWatch) []config.Record {
+// recordsInUse returns the records that the balancer has for a watch, or with which it starts. s.mu must be held.
+func (s *Service) recordsInUse(watch *queryWatch) []config.Record {
 	if watch.hasAppliedRecords {
 		return watch.appliedRecords
 	}
-	records, ok := f.inheritedRecords[dnsQueryOf(watch.query)]
+	records, ok := s.inheritedRecords[dnsQueryOf(watch.query)]
 	if !ok {
-		records, _ = f.committedRecords(&watch.query)
+		records, _ = s.committedRecords(&watch.query)
 	}
 	return records
 }
 
 // storedRecords returns config.Query.Stored for the lookups of a watch.
-func (f *Syncer) storedRecords(watch *discoveryWatch) []config.Record {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.recordsInUse(watch)
+func (s *Service) storedRecords(watch *queryWatch) []config.Record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.recordsInUse(watch)
 }
 
-// Close stops all DNS and service discovery watches.
-func (f *Syncer) Close() { f.SetDNSWatches(nil) }
-
 // onLookupUpdate handles a lookup result and logs changes in its error state.
-func (f *Syncer) onLookupUpdate(watch *discoveryWatch, update discovery.WatchUpdate) {
+func (s *Service) onLookupUpdate(watch *queryWatch, update discovery.WatchUpdate) {
 	q := &watch.query
 	errText := lookupErrorText(update.Err)
-	role, before := f.setLocalResult(watch, update, errText)
+	role, before := s.setLocalResult(watch, update, errText)
 	if role&roleUseLocalResult != 0 && update.IsResolved() {
-		f.applyRecords(watch)
+		s.applyRecords(watch)
 	}
-	f.wakeResultWriters()
+	s.wakeResultWriters()
 	switch {
 	case errText == before:
 	case errText == "":
-		f.log.Logf(errorlog.Notice, 0, "%s resolves again after an earlier failure in upstream %q", q.Question, q.Upstream)
+		s.log.Logf(errorlog.Notice, 0, "%s resolves again after an earlier failure in upstream %q", q.Question, q.Upstream)
 	default:
-		f.logLookupError(watch, update)
+		s.logLookupError(watch, update)
 	}
 }
 
 // wakeResultWriters has changed lookup results proposed or stored.
-func (f *Syncer) wakeResultWriters() {
-	f.discoveryCoordinator.wake()
-	if f.endpoints != nil {
-		notify(f.endpoints.wakeup)
+func (s *Service) wakeResultWriters() {
+	s.coordinator.wake()
+	if s.endpoints != nil {
+		notify(s.endpoints.wakeup)
 	}
 }
 
 // setLocalResult records a lookup result. It returns the role of the watch and the previous error text.
-func (f *Syncer) setLocalResult(watch *discoveryWatch, update discovery.WatchUpdate, errText string) (role lookupRole, oldErrText string) {
+func (s *Service) setLocalResult(watch *queryWatch, update discovery.WatchUpdate, errText string) (role lookupRole, oldErrText string) {
 	key := dnsQueryOf(watch.query)
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	watch.localResult = update
 	if len(update.Search.Skipped) == 0 {
 		watch.unknownDomainWaitEnd = time.Time{}
@@ -303,8 +300,8 @@ func (f *Syncer) setLocalResult(watch *discoveryWatch, update discovery.WatchUpd
 	if update.IsResolved() {
 		watch.flaps.observe(update.Records)
 	}
-	oldErrText = f.lookupErrors[key]
-	f.lookupErrors[key] = errText
+	oldErrText = s.lookupErrors[key]
+	s.lookupErrors[key] = errText
 	return watch.role, oldErrText
 }
 
@@ -320,26 +317,26 @@ func lookupErrorText(err error) string {
 	return ""
 }
 
-func (f *Syncer) logLookupError(watch *discoveryWatch, update discovery.WatchUpdate) {
+func (s *Service) logLookupError(watch *queryWatch, update discovery.WatchUpdate) {
 	q := &watch.query
 	addrs := 0
-	records, _ := f.activeRecords(watch)
+	records, _ := s.activeRecords(watch)
 	if !update.NameNotFound {
 		for _, r := range records {
 			addrs += len(r.Addrs)
 		}
 	}
 	if e, ok := errors.AsType[*discovery.Error](update.Err); ok && e.Cause != nil {
-		f.log.Logf(errorlog.Info, 0, "%v while resolving %s", e.Cause, q.Question.Host)
+		s.log.Logf(errorlog.Info, 0, "%v while resolving %s", e.Cause, q.Question.Host)
 	}
-	f.log.Logf(errorlog.Error, 0, "%s could not be resolved (%v) in upstream %q, addresses known: %d", q.Question, update.Err, q.Upstream, addrs)
+	s.log.Logf(errorlog.Error, 0, "%s could not be resolved (%v) in upstream %q, addresses known: %d", q.Question, update.Err, q.Upstream, addrs)
 }
 
 // FillCommittedDNSAnswers fills a prepared configuration with the DNS and discovery results stored in Raft, and returns the
 // queries that have none.
-func (f *Syncer) FillCommittedDNSAnswers(p *lb.PreparedConfig) []lb.DNSQuery {
+func (s *Service) FillCommittedDNSAnswers(p *lb.PreparedConfig) []lb.DNSQuery {
 	return slices.DeleteFunc(p.UnansweredDNSQueries(), func(q lb.DNSQuery) bool {
-		records, ok := f.initialRecords(&q)
+		records, ok := s.initialRecords(&q)
 		if ok {
 			p.SetDNSAnswer(q.Upstream, q.Question, records)
 		}
@@ -349,14 +346,14 @@ func (f *Syncer) FillCommittedDNSAnswers(p *lb.PreparedConfig) []lb.DNSQuery {
 
 // PreResolve fills a prepared configuration with the DNS and service discovery answers stored in Raft, and with those
 // that arrive within reloadDNSWaitTimeout. Its lookups continue until stop is called.
-func (f *Syncer) PreResolve(p *lb.PreparedConfig) (stop func()) {
-	queries := f.FillCommittedDNSAnswers(p)
+func (s *Service) PreResolve(p *lb.PreparedConfig) (stop func()) {
+	queries := s.FillCommittedDNSAnswers(p)
 	var stops []func()
 	results := make([]discovery.WatchUpdate, len(queries))
 	resolved := make(chan int, len(queries))
 	for i, q := range queries {
 		var first sync.Once
-		stops = append(stops, f.providerOf(&q).Watch(q.Query, func(update discovery.WatchUpdate) {
+		stops = append(stops, s.providerOf(&q).Watch(q.Query, func(update discovery.WatchUpdate) {
 			first.Do(func() {
 				results[i] = update
 				resolved <- i
@@ -372,7 +369,7 @@ func (f *Syncer) PreResolve(p *lb.PreparedConfig) (stop func()) {
 	for range queries {
 		select {
 		case i := <-resolved:
-			if f.isUsableResult(&queries[i], results[i]) {
+			if s.isUsableResult(&queries[i], results[i]) {
 				p.SetDNSAnswer(queries[i].Upstream, queries[i].Question, results[i].Records)
 			}
 		case <-timeout:
@@ -383,8 +380,8 @@ func (f *Syncer) PreResolve(p *lb.PreparedConfig) (stop func()) {
 }
 
 // isUsableResult reports whether the result of a query that has no watch yet may be applied.
-func (f *Syncer) isUsableResult(q *lb.DNSQuery, result discovery.WatchUpdate) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return result.IsResolved() && !f.hasSkippedFoundName(&discoveryWatch{query: *q, localResult: result})
+func (s *Service) isUsableResult(q *lb.DNSQuery, result discovery.WatchUpdate) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return result.IsResolved() && !s.hasSkippedFoundName(&queryWatch{query: *q, localResult: result})
 }

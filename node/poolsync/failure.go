@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"cmp"
@@ -21,22 +21,8 @@ type gossipRecords interface {
 	getGossipRecord(node string, kind uint8, key uint64) []byte
 }
 
-// putGossipRecord publishes a record, truncated to gossip's value limit.
-func (f *Syncer) putGossipRecord(kind uint8, key uint64, value []byte) {
-	if g := f.cluster.Gossip(); g != nil {
-		_ = g.PutRecord(kind, key, value[:min(len(value), gossip.MaxRecordValueSize)]) // PutRecord fails only for oversized values, and this one is truncated
-	}
-}
-
-func (f *Syncer) getGossipRecord(node string, kind uint8, key uint64) []byte {
-	if g := f.cluster.Gossip(); g != nil {
-		return g.GetRecord(node, kind, key)
-	}
-	return nil
-}
-
 // lookupFailure returns the extent and error text of the lookup failure that a node has published for a query hash.
-func (c *discoveryCoordinator) lookupFailure(node string, hash uint64) (discovery.FailureExtent, string) {
+func (c *coordinator) lookupFailure(node string, hash uint64) (discovery.FailureExtent, string) {
 	if c.gossipRecords != nil {
 		if value := c.gossipRecords.getGossipRecord(node, recordKindLookupFailure, hash); len(value) > 0 {
 			return min(discovery.FailureExtent(value[0]), discovery.TotalFailure), strings.ToValidUTF8(string(value[1:]), "")
@@ -47,7 +33,7 @@ func (c *discoveryCoordinator) lookupFailure(node string, hash uint64) (discover
 
 // resolverNodes returns the primary and the secondary node that resolve the query with the given hash, preferring nodes that
 // are not impaired, and among them those whose lookups of it fail least.
-func (c *discoveryCoordinator) resolverNodes(hash uint64, view clusterView) (first, second string) {
+func (c *coordinator) resolverNodes(hash uint64, view clusterView) (first, second string) {
 	current := c.groupByLookupFailure(hash, view.currentNodeIDs)
 	impaired := c.groupByLookupFailure(hash, view.impairedNodeIDs)
 	first, second = chooseResolverNodes(hash, slices.Concat(current[:], impaired[:])...)
@@ -57,7 +43,7 @@ func (c *discoveryCoordinator) resolverNodes(hash uint64, view clusterView) (fir
 	return first, second
 }
 
-func (c *discoveryCoordinator) groupByLookupFailure(hash uint64, nodes []string) (groups [discovery.TotalFailure + 1][]string) {
+func (c *coordinator) groupByLookupFailure(hash uint64, nodes []string) (groups [discovery.TotalFailure + 1][]string) {
 	for _, node := range nodes {
 		failure, _ := c.lookupFailure(node, hash)
 		groups[failure] = append(groups[failure], node)
@@ -75,12 +61,12 @@ type watchedQuery struct {
 	losesClients bool
 }
 
-func (f *Syncer) watchedQueries() []watchedQuery {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	list := make([]watchedQuery, 0, len(f.discoveryWatches))
-	for q, watch := range f.discoveryWatches {
-		result, _ := f.votingResultOf(watch)
+func (s *Service) watchedQueries() []watchedQuery {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := make([]watchedQuery, 0, len(s.watches))
+	for q, watch := range s.watches {
+		result, _ := s.votingResultOf(watch)
 		list = append(list, watchedQuery{
 			DNSQuery:     q,
 			hash:         watch.hash,
@@ -92,14 +78,14 @@ func (f *Syncer) watchedQueries() []watchedQuery {
 	return list
 }
 
-// publishLookupFailures publishes in gossip which DNS and service lookups fail on this node. f.watchMu must be held.
-func (f *Syncer) publishLookupFailures() {
-	c := f.discoveryCoordinator
+// publishLookupFailures publishes in gossip which DNS and service lookups fail on this node. s.watchMu must be held.
+func (s *Service) publishLookupFailures() {
+	c := s.coordinator
 	if c == nil || c.gossipRecords == nil {
 		return
 	}
 	failing := map[uint64]bool{}
-	for _, q := range f.watchedQueries() {
+	for _, q := range s.watchedQueries() {
 		if q.failure != discovery.NoFailure {
 			c.gossipRecords.putGossipRecord(recordKindLookupFailure, q.hash, append([]byte{byte(q.failure)}, lookupErrorText(q.err)...))
 			failing[q.hash] = true
@@ -115,11 +101,11 @@ func (f *Syncer) publishLookupFailures() {
 
 // DNSProblems returns status messages for the lookups that fail on any node, and for answers of this node that keep changing or
 // differ from those of other nodes.
-func (f *Syncer) DNSProblems() (list []string) {
+func (s *Service) DNSProblems() (list []string) {
 	add := func(q state.DNSQuery, format string, args ...any) {
 		list = append(list, fmt.Sprintf("%s: ", q.Upstream)+fmt.Sprintf(format, args...))
 	}
-	queries := f.watchedQueries()
+	queries := s.watchedQueries()
 	for _, q := range queries {
 		if q.losesClients {
 			add(q.DNSQuery, `%s answer for %s keeps changing: servers leave and return, and lose their sticky clients without "drain_removed"`,
@@ -128,11 +114,11 @@ func (f *Syncer) DNSProblems() (list []string) {
 		if q.Discovery.IsZero() {
 			continue
 		}
-		if problem := f.endpoints.problem(q.DNSQuery); problem != "" {
+		if problem := s.endpoints.problem(q.DNSQuery); problem != "" {
 			add(q.DNSQuery, "%s", problem)
 		}
 	}
-	if f.discoveryCoordinator == nil {
+	if s.coordinator == nil {
 		for _, q := range queries {
 			if q.failure != discovery.NoFailure {
 				add(q.DNSQuery, "%s lookup of %s fails: %s", providerName(q.DNSQuery), q.Question, lookupErrorText(q.err))
@@ -141,16 +127,16 @@ func (f *Syncer) DNSProblems() (list []string) {
 		slices.Sort(list)
 		return list
 	}
-	alive := f.discoveryCoordinator.aliveNodeIDs()
+	alive := s.coordinator.aliveNodeIDs()
 	for _, q := range queries {
-		if text := f.discoveryCoordinator.disagreement(q.DNSQuery); text != "" {
+		if text := s.coordinator.disagreement(q.DNSQuery); text != "" {
 			add(q.DNSQuery, "%s", text)
 		}
 		var nodes []string
 		var cause string
 		for _, node := range alive {
-			if failure, text := f.discoveryCoordinator.lookupFailure(node, q.hash); failure != discovery.NoFailure {
-				nodes = append(nodes, f.cluster.NodeName(node))
+			if failure, text := s.coordinator.lookupFailure(node, q.hash); failure != discovery.NoFailure {
+				nodes = append(nodes, s.cluster.NodeName(node))
 				cause = text
 			}
 		}

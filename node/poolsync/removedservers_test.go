@@ -1,4 +1,4 @@
-package statesync
+package poolsync
 
 import (
 	"testing"
@@ -16,17 +16,17 @@ func TestRemovedServerIsStoredWithoutDelay(t *testing.T) {
 	realTime := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(realTime)) // the balancer expires removed servers in real time
-		f, _ := newSyncerWithServices(t, 0)
-		f.Balancer = b.Balancer
-		watch := &discoveryWatch{query: b.DNSQueries()[0], role: roleUseLocalResult}
+		pools, _ := newServiceWithEndpoints(t, 0)
+		pools.balancer = b.Balancer
+		watch := &queryWatch{query: b.DNSQueries()[0], role: roleUseLocalResult}
 		q := dnsQueryOf(watch.query)
-		go f.saveRemovedServers(t.Context())
+		go pools.saveRemovedServers(t.Context())
 		for _, answer := range []string{"12", "1"} {
 			watch.localResult.Records = digitRecords(q, answer)
-			f.applyRecords(watch)
+			pools.applyRecords(watch)
 			synctest.Wait()
 		}
-		stored, _, err := removedServersDocumentOf(q).Read(f.endpoints.documents)
+		stored, _, err := removedServersDocumentOf(q).Read(pools.endpoints.documents)
 		if len(stored.Servers) != 1 {
 			t.Errorf("stored %v (%v), want the balancer's %v", stored.Servers, err, b.RemovedServers(q.Upstream, q.Question))
 		}
