@@ -38,7 +38,7 @@ func (n *Node) newACMEFeature(a *api.Admin, plane *dataPlane) *acme.Feature {
 	plane.acme.manager = manager
 	plane.acme.responder = responder
 	plane.ManagedCertificates().SetACMEChallengeCertFunc(responder.TLSALPN01Certificate)
-	n.cluster.SetTXTSource(responder.DNS01TXTValues)
+	n.failover.SetTXTSource(responder.DNS01TXTValues)
 	n.cluster.HandleMembersOnly(acme.ConfirmChallengesRPC, manager.HandleConfirmChallenges)
 	n.cluster.HandleMembersOnly(acme.OpenChallengesRPC, manager.HandleOpenChallenges)
 	onDemand := acme.NewOnDemand(manager, plane.ManagedCertificates().ParseKeyPair)

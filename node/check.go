@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/failover/bgp"
 	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
@@ -85,7 +86,7 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 	}
 	logger.warnOfAccessProblems(account, cfg)
 	if cfg.Cluster != nil {
-		for _, problem := range append(vip.CheckVirtualIPs(o.Host, cfg.Cluster.Addresses), cluster.GatewayWarnings(o.Host, cfg.Cluster)...) {
+		for _, problem := range append(vip.CheckVirtualIPs(o.Host, cfg.Cluster.Addresses), failover.GatewayWarnings(o.Host, cfg.Cluster)...) {
 			logger.logf(errorlog.Warn, "%s", problem)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/poolsync"
 	"github.com/weir-lb/weir/node/process/replica"
@@ -19,6 +20,7 @@ type dataPlane struct {
 	*lb.Balancer
 	syncer      *statesync.Syncer
 	pools       *poolsync.Service
+	failover    *failover.Service // set before the cluster opens
 	api         *api.Server
 	replication *replica.Replicator
 	startTime   time.Time
@@ -40,9 +42,10 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 		Logs: o.Logs, Log: o.Log, Tasks: o.Tasks, Host: o.Host, Version: o.Version, Resolver: resolver,
 		ReadFile: o.ReadFile, CertFileVersion: o.FileVersion, Bind: o.Bind, RemoveSocket: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
 	}
+	plane := &dataPlane{syncer: syncer, api: apiServer, replication: replication, acme: acme}
 	if o.Clustered {
 		options.ClusterSync = syncer
-		options.LastFaultAt = syncer.LastFaultAt
+		options.LastFaultAt = func() time.Time { return plane.failover.LastFaultAt() }
 	}
 	balancer, err := lb.New(options)
 	if err != nil {
@@ -60,15 +63,10 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	syncer.Pools = pools
 	apiServer.Balancer = balancer
 	replication.Balancer = balancer
-	return &dataPlane{
-		Balancer:    balancer,
-		syncer:      syncer,
-		pools:       pools,
-		api:         apiServer,
-		replication: replication,
-		startTime:   time.Now(),
-		acme:        acme,
-	}, nil
+	plane.Balancer = balancer
+	plane.pools = pools
+	plane.startTime = time.Now()
+	return plane, nil
 }
 
 // Prepare implements Balancer.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/steering"
 )
 
@@ -25,21 +24,13 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 		return errors.New("the node is not accepting clients yet: " + l.syncer.PortsClosedReason())
 	}
 	if on {
-		l.speaker.WithdrawThen(func() { l.setDrained(true) })
+		l.speaker.WithdrawThen(func() { l.failover.SetDrained(true) })
 	} else {
-		l.setDrained(false)
+		l.failover.SetDrained(false)
 	}
-	l.cluster.AwaitReadinessBroadcast()
+	l.cluster.AwaitMetaBroadcast()
 	l.oldProc.NotifyDraining(on)
 	return nil
-}
-
-// setDrained reports a drain or its end, and starts or stops asking clients to disconnect. It does not wait for gossip.
-func (n *Node) setDrained(on bool) {
-	n.steering.Load().SetDrained(on)
-	n.cluster.Readiness().Update(func(f *readiness.Facts) { f.Drained = on })
-	n.dataPlane().SetDraining(on)
-	n.syncer.CheckServiceNow()
 }
 
 // startGracefulShutdown starts a graceful shutdown, bounded by worker_shutdown_timeout. For shutdown_delay the node first keeps
@@ -51,7 +42,7 @@ func (l *mainLoop) startGracefulShutdown() chan error {
 		n.admin.Monitor.StopProblemLog()
 	}
 	delay := n.cfg.ShutdownDelay
-	hadRoutes := n.speaker.WithdrawThen(n.syncer.AnnounceDrain)
+	hadRoutes := n.speaker.WithdrawThen(n.failover.AnnounceShutdown)
 	if hadRoutes {
 		delay = max(delay, routeConvergenceDelay)
 	}
@@ -61,7 +52,7 @@ func (l *mainLoop) startGracefulShutdown() chan error {
 	l.vipsReleased = released
 	go func() {
 		delayed := time.After(delay)
-		n.cluster.AwaitVIPRelease(n.shutdownStarted) // a closed port on a virtual IP would refuse clients that another node can serve
+		n.failover.AwaitVIPRelease(n.shutdownStarted) // a closed port on a virtual IP would refuse clients that another node can serve
 		limit = n.awaitKeptConnections(limit)
 		close(released)
 		select {
@@ -84,11 +75,11 @@ func (l *mainLoop) startGracefulShutdown() chan error {
 // of it. Both are 0 if there is no limit.
 func (n *Node) awaitKeptConnections(limit time.Duration) (rest time.Duration) {
 	if limit == 0 {
-		n.steering.Load().AwaitKeptConnections(n.shutdownStarted, steering.DefaultKeepLimit)
+		n.failover.Steering().AwaitKeptConnections(n.shutdownStarted, steering.DefaultKeepLimit)
 		return 0
 	}
 	began := time.Now()
-	n.steering.Load().AwaitKeptConnections(n.shutdownStarted, min(limit, steering.DefaultKeepLimit))
+	n.failover.Steering().AwaitKeptConnections(n.shutdownStarted, min(limit, steering.DefaultKeepLimit))
 	return max(limit-time.Since(began), time.Millisecond)
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/admin/raftwriter"
-	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/failover/handover"
 	"github.com/weir-lb/weir/node/failover/localcheck"
 	"github.com/weir-lb/weir/node/failover/portcheck"
@@ -35,10 +34,9 @@ import (
 	"github.com/weir-lb/weir/node/monitor"
 )
 
-// setUpFeatures constructs the features and connects what they register. The cluster must not be open yet, because they add their RPC
-// methods.
-func (n *Node) setUpFeatures(plane *dataPlane) error {
-	env := &admin.Env{
+// newEnv returns what all features need of the node.
+func (n *Node) newEnv(plane *dataPlane) *admin.Env {
+	return &admin.Env{
 		Cluster:  n.cluster,
 		AllNodes: func() []admin.Node { return members.ListNodes(n.cluster) },
 		Primary:  plane.replication,
@@ -51,6 +49,11 @@ func (n *Node) setUpFeatures(plane *dataPlane) error {
 
 		RunProgram: n.runProgram,
 	}
+}
+
+// setUpFeatures constructs the features and connects what they register. The cluster must not be open yet, because they add their RPC
+// methods.
+func (n *Node) setUpFeatures(env *admin.Env, plane *dataPlane) error {
 	env.ServeAPIRequests(plane.api.Get)
 	a := &api.Admin{Env: env, Writer: raftwriter.New(env, n.cluster), Cluster: n.cluster}
 	env.Features = append(n.newFeatures(a, plane), n.ingressFeatures(plane)...)
@@ -74,13 +77,12 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 	env := a.Env
 	cluster := n.cluster
 	balancer := plane.Balancer
-	a.Servers = servers.New(env, servers.Options{Cluster: cluster, Syncer: n.syncer, Pools: n.pools, Balancer: balancer, Writer: a.Writer})
+	a.Servers = servers.New(env, servers.Options{Cluster: cluster, Pools: n.pools, Balancer: balancer, Failover: n.failover, Writer: a.Writer})
 	a.Certs = certs.New(env, cluster, balancer, a.Writer)
 	plane.certs = a.Certs
 	plane.replication.SetOldProcess(n.oldProc.PID())
 	a.Servers.OldProcessUses = plane.replication.OldProcessUses
 	membership := members.New(env, cluster, n.syncer, balancer, a.Writer)
-	addresses := failover.New(env, cluster, n.speaker)
 	a.Monitor = monitor.New(monitor.Options{
 		Env:        env,
 		Cluster:    cluster,
@@ -90,7 +92,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		Servers:    a.Servers,
 		Members:    membership,
 		Certs:      a.Certs,
-		Failover:   addresses,
+		Failover:   n.failover,
 		FirstStart: n.clusterResources.Identity.BootCount == 1,
 	})
 	a.Keyvals = keyvals.New(env, cluster, balancer, a.Writer, a.Monitor.RecordEvent)
@@ -118,12 +120,12 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 	})
 
 	return []admin.Feature{
-		addresses,
+		n.failover,
 		membership,
 		identity.New(env, cluster.Store(), a.Writer),
 		jointokens.New(env, cluster, a.Writer, n.cfg),
 		a.Servers,
-		&readinessFeature{syncer: n.syncer, nodeName: env.SelfName, gossipMeta: cluster.SelfGossipMeta, servers: a.Servers},
+		&readinessFeature{failover: n.failover, nodeName: env.SelfName, gossipMeta: cluster.SelfGossipMeta, servers: a.Servers},
 		n.newPlainCookies(balancer),
 		migration.New(env, migration.Options{
 			Cluster:    cluster,
@@ -147,9 +149,9 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		}),
 		outlier.NewFeature(env, cluster, balancer),
 		sharedload.New(env, cluster, balancer),
-		portcheck.New(env, cluster),
-		localcheck.New(env, cluster, n.oldProc != nil),
-		n.newSteering(env, plane),
+		portcheck.New(env, n.failover),
+		localcheck.New(env, n.failover, n.oldProc != nil),
+		n.failover.Steering(),
 		tracing.New(env, cluster.Store(), balancer, a.Writer),
 		purges,
 		sharedConfig,
@@ -158,8 +160,8 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		backup.New(env, backup.Options{Cluster: cluster, Balancer: balancer, Writer: a.Writer, Rollouts: a.Rollouts, Audit: n.audit}),
 		n.newDebugFeature(a, plane),
 		lifecycle.New(env, balancer, n),
-		handover.New(env, handover.Options{Cluster: cluster, Syncer: n.syncer, Balancer: balancer, Failover: addresses, Drain: n.Drain}),
-		notify.New(env, cluster, a.Monitor.Health),
+		handover.New(env, handover.Options{Cluster: cluster, Balancer: balancer, Failover: n.failover, Drain: n.Drain}),
+		notify.New(env, cluster, n.failover, a.Monitor.Health),
 		a.Monitor,
 	}
 }

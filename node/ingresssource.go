@@ -52,7 +52,9 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 	if n.cluster.Config() == nil {
 		return []admin.Feature{n.ingress}
 	}
-	return []admin.Feature{n.ingress, ingresscontroller.NewReplica(n.ingress, n.cluster, n.quitForRestart)}
+	replica := ingresscontroller.NewReplica(n.ingress, n.cluster, n.failover.Refresh, n.quitForRestart)
+	n.failover.SetReplica(replica)
+	return []admin.Feature{n.ingress, replica}
 }
 
 // prepareIngressReplica does what an Ingress controller needs before the data directory is opened.

@@ -5,7 +5,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/config"
@@ -16,8 +15,8 @@ import (
 	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/failover/bgp"
-	"github.com/weir-lb/weir/node/failover/steering"
 	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/rollout"
@@ -46,9 +45,9 @@ type Node struct {
 	pools                   *poolsync.Service
 	admin                   *api.Admin
 	apiPort                 *apiport.Server
-	loopback                *vip.Loopback                    // nil without addresses for it
-	speaker                 *bgp.Speaker                     // nil without a bgp block
-	steering                atomic.Pointer[steering.Service] // nil until the features exist
+	loopback                *vip.Loopback     // nil without addresses for it
+	speaker                 *bgp.Speaker      // nil without a bgp block
+	failover                *failover.Service // nil if cluster is
 	audit                   *audit.Service
 	rollouts                *rollout.Service              // nil on a standalone node
 	ingress                 *ingresscontroller.Controller // nil without Options.Ingress

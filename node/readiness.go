@@ -5,8 +5,8 @@ import (
 
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/feature/servers"
-	"github.com/weir-lb/weir/node/statesync"
 )
 
 const kindAcceptFailing = "accept_failing"
@@ -29,12 +29,10 @@ var readinessProblemKinds = admin.ProblemKinds{
 	},
 }
 
-const readinessHandoverKind = admin.FirstHandoverKind + 21
-
-// readinessFeature reports the faults that keep this node from serving clients, and passes them on in an upgrade.
+// readinessFeature reports the faults that keep this node from serving clients.
 type readinessFeature struct {
 	admin.BaseFeature
-	syncer     *statesync.Syncer
+	failover   *failover.Service
 	nodeName   func() string
 	gossipMeta func() gossip.NodeMeta
 	servers    *servers.Service
@@ -42,7 +40,7 @@ type readinessFeature struct {
 
 // Problems implements admin.Feature.
 func (f *readinessFeature) Problems() (list []admin.Problem) {
-	for key, cause := range f.syncer.UnreachableUpstreams() {
+	for key, cause := range f.failover.UnreachableUpstreams() {
 		list = append(list, readinessProblemKinds.New(servers.KindUpstreamDown, string(key), string(key)+": no server is reachable", cause))
 	}
 	if len(list) > 0 {
@@ -50,13 +48,13 @@ func (f *readinessFeature) Problems() (list []admin.Problem) {
 			list = slices.DeleteFunc(list, func(p admin.Problem) bool { return p.ID == known.ID })
 		}
 	}
-	for key, cause := range f.syncer.DisregardedUpstreams() {
+	for key, cause := range f.failover.DisregardedUpstreams() {
 		name := f.nodeName()
 		text := string(key) + ": node " + name + " reaches no server, which moves no traffic because the upstream is hardly used"
 		list = append(list, readinessProblemKinds.New(servers.KindUpstreamUnreachable, string(key), text, cause, name))
 	}
 	f.servers.ExplainOutdatedAddresses(list)
-	if cause := f.syncer.AcceptProblem(); cause != "" {
+	if cause := f.failover.AcceptProblem(); cause != "" {
 		name := f.nodeName()
 		list = append(list, readinessProblemKinds.New(kindAcceptFailing, name, "node "+name+" cannot accept connections", cause))
 	}
@@ -65,8 +63,3 @@ func (f *readinessFeature) Problems() (list []admin.Problem) {
 
 // GossipMeta returns what this node tells the others, so that a simulation can compare it with the status.
 func (f *readinessFeature) GossipMeta() gossip.NodeMeta { return f.gossipMeta() }
-
-// Handover implements admin.HandoverSource.
-func (f *readinessFeature) Handover() admin.Handover {
-	return admin.Handover{Kind: readinessHandoverKind, Save: f.syncer.SaveReadiness, Load: f.syncer.LoadReadiness}
-}

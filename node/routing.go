@@ -59,7 +59,7 @@ func (n *Node) routeNotReadyReason(r lb.Readiness) string {
 	switch {
 	case r != lb.Ready:
 		return "the node is " + r.String()
-	case !n.steering.Load().IsPrepared():
+	case !n.failover.Steering().IsPrepared():
 		return "the node is starting"
 	}
 	return ""

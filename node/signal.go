@@ -16,7 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
-	"github.com/weir-lb/weir/node/failover/handover"
+	"github.com/weir-lb/weir/node/failover/steering"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/process/pidfile"
 	"github.com/weir-lb/weir/node/process/privsep"
@@ -157,8 +157,8 @@ func (o *Options) endKeptConnections(cfg *config.Config) {
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
 	client := controlClient(o.Host, cfg)
-	if state, err := handover.ConnectionsEndpoint.Call(ctx, client, nil); err == nil && state.Stopping {
-		_, _ = handover.KeepLimitEndpoint.Send(ctx, client, nil, handover.KeepLimit{}) // a second stop ends the wait too
+	if state, err := steering.ConnectionsEndpoint.Call(ctx, client, nil); err == nil && state.Stopping {
+		_, _ = steering.KeepLimitEndpoint.Send(ctx, client, nil, steering.KeepLimit{}) // a second stop ends the wait too
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/bgp"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/internal/buildinfo"
 	"github.com/weir-lb/weir/node/process/pidfile"
@@ -192,7 +193,7 @@ func (n *Node) openClusterResources() (err error) {
 	if err := n.prepareIngressReplica(); err != nil {
 		return err
 	}
-	n.clusterResources, err = cluster.OpenStartupResources(n.opts.Host, n.cfg, n.account.FileOwner(), n.account.RetryAsUser)
+	n.clusterResources, err = cluster.OpenStartupResources(n.opts.Host, n.cfg, n.account.FileOwner(), n.account.RetryAsUser, vip.LeasedAddrs)
 	if err != nil {
 		return err
 	}
@@ -219,21 +220,17 @@ func (n *Node) startCluster() error {
 		WaitForOldProcessesToApply: plane.replication.WaitForReplicas,
 		Tasks:                      n.tasks,
 		RaftStoreCheckCommand:      n.opts.RaftStoreCheckCommand,
-		BindDNSSocket:              n.privsep.Bind,
-		VIPHolder:                  n.openVIPHolder,
 		Locality:                   plane.locality,
-		DrainIPs:                   plane.DrainIPs,
-		Loopback:                   n.loopback,
-		InheritedVIPs:              n.oldProcessVIPs,
-		HasBGPSession:              n.speaker.HasSession,
 	})
 	n.cluster.SetSharedConfigBlock(n.cfg.Shared)
 	n.syncer.Attach(n.cluster)
 	n.pools.Attach(n.cluster, n.syncer)
+	env := n.newEnv(plane)
+	n.setUpFailover(env, plane)
 	if n.cluster.Config() == nil && n.oldProc == nil { // the ports open with the first configuration
-		n.cluster.ReportPortsListen()
+		n.failover.ReportPortsListen()
 	}
-	if err := n.setUpFeatures(plane); err != nil {
+	if err := n.setUpFeatures(env, plane); err != nil {
 		return err
 	}
 	n.loadFeatureStates()
@@ -241,7 +238,7 @@ func (n *Node) startCluster() error {
 	if err := n.cluster.Open(); err != nil {
 		return err
 	}
-	n.onStop("cannot remove the rules that pass on packets", n.steering.Load().Close)
+	n.onStop("cannot remove the rules that pass on packets", n.failover.Steering().Close)
 	closeCluster := n.cluster.Close
 	n.onStop("cannot stop Raft and gossip", func() error { return closeCluster() })
 	n.onStop("cannot hand back the virtual IPs", n.leaveVIPsToOldProcess)
@@ -266,6 +263,7 @@ func (n *Node) startCluster() error {
 func (n *Node) passConfigToCluster(cfg *config.Config) {
 	if n.syncer != nil {
 		n.syncer.ApplyConfig(cfg)
+		n.failover.StartProbing()
 		n.pools.ApplyConfig(cfg)
 		n.cluster.SetSharedConfigBlock(cfg.Shared)
 		for _, feature := range admin.FeaturesOf[admin.ConfigListener](n.admin.Env) {

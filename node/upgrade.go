@@ -124,7 +124,7 @@ func (l *mainLoop) upgradeOptions(timeout, watch time.Duration) upgrade.Options 
 	return upgrade.Options{
 		Node:           l,
 		Balancer:       l.dataPlane().Balancer,
-		SetDrained:     l.setDrained,
+		SetDrained:     l.failover.SetDrained,
 		Replication:    l.dataPlane().replication,
 		Speaker:        l.speaker,
 		Log:            l.logger.errorLogger(),
@@ -182,9 +182,9 @@ func (n *Node) releaseExclusiveResources(standby bool, keepVIPsFor time.Duration
 	n.dataPlane().replication.DemoteToReplica(standby)
 	defer n.dataPlane().replication.StartFollowingPrimary()
 	n.stopControlListeners()
-	n.alertOnError("cannot hand over the passing on of packets", n.steering.Load().HandOver())
+	n.alertOnError("cannot hand over the passing on of packets", n.failover.Steering().HandOver())
 	if n.cluster != nil {
-		n.alertOnError("cannot hand over the virtual IPs", n.cluster.HandOverVIPs(keepVIPsFor))
+		n.alertOnError("cannot hand over the virtual IPs", n.failover.HandOverVIPs(keepVIPsFor))
 	}
 	n.alertOnError("cannot stop the pprof server", n.stopPprof())
 	n.alertOnError("cannot stop Raft and gossip", n.cluster.CloseWhileServing())
@@ -209,7 +209,7 @@ func (l *mainLoop) WriteLookupResults(w io.Writer) error { return l.pools.SaveLo
 
 // WriteVirtualIPs implements upgrade.Node.
 func (l *mainLoop) WriteVirtualIPs(w io.Writer) error {
-	if state := l.cluster.VIPHandover(); state != nil {
+	if state := l.failover.VIPHandover(); state != nil {
 		return json.NewEncoder(w).Encode(state)
 	}
 	return nil
@@ -218,7 +218,7 @@ func (l *mainLoop) WriteVirtualIPs(w io.Writer) error {
 // ReclaimFiles implements upgrade.Node. It takes back the pid file and the files that the privileged process created, and first the
 // virtual IPs, whose leases are running out.
 func (l *mainLoop) ReclaimFiles() {
-	l.alertOnError("cannot keep the virtual IPs after the failed upgrade", l.cluster.RetainVIPs(vipHandoverTimeout))
+	l.alertOnError("cannot keep the virtual IPs after the failed upgrade", l.failover.RetainVIPs(vipHandoverTimeout))
 	err := l.privsep.SetFilesHandedOver(false)
 	if l.pidFile != "" {
 		err = errors.Join(err, l.privsep.WritePID(l.pidFile), l.privsep.RemovePID(pidfile.OldProcessPath(l.pidFile)))
@@ -234,9 +234,11 @@ func (l *mainLoop) Rejoin() error {
 	if l.cluster == nil {
 		return nil
 	}
-	if err := l.syncer.Rejoin(); err != nil {
+	l.failover.PrepareRejoin()
+	if err := l.cluster.Reopen(); err != nil {
 		return errors.Join(err, l.clusterResources.Close())
 	}
+	l.cluster.AwaitMetaBroadcast()
 	l.passConfigToCluster(l.cfg)
 	l.startPrimaryControllers()
 	return nil
@@ -415,10 +417,10 @@ func (n *Node) takeOverClients() error {
 	}
 	n.startSpeaker(inherited.BGPSessions)
 	if inherited.Draining {
-		n.setDrained(true)
+		n.failover.SetDrained(true)
 	}
 	if n.cluster.Config() == nil {
-		return b.ListenThen(n.cluster.ReportPortsListen)
+		return b.ListenThen(n.failover.ReportPortsListen)
 	}
 	n.syncer.OpenClientPorts()
 	return nil
@@ -480,7 +482,7 @@ func (n *Node) leaveVIPsToOldProcess() error {
 	if !n.oldProc.CanRollBack() {
 		return nil
 	}
-	return n.cluster.HandOverVIPs(vipHandoverTimeout)
+	return n.failover.HandOverVIPs(vipHandoverTimeout)
 }
 
 // signalEarlierProcesses forwards a signal to all old processes from earlier upgrades that still have clients. It skips the

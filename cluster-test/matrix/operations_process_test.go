@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/node/failover/handover"
+	"github.com/weir-lb/weir/node/failover/steering"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
@@ -71,7 +71,7 @@ func prepareDrain(*cluster, *node) change {
 		// The command sets this limit only on a node with a virtual IP.
 		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()
-		if _, err := handover.KeepLimitEndpoint.Send(ctx, via.control(), nil, handover.KeepLimit{Seconds: 30}); err != nil {
+		if _, err := steering.KeepLimitEndpoint.Send(ctx, via.control(), nil, steering.KeepLimit{Seconds: 30}); err != nil {
 			r.exitCode = 1
 			r.output = err.Error()
 		}

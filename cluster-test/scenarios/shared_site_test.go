@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/node/failover/handover"
+	"github.com/weir-lb/weir/node/failover/steering"
 )
 
 // sharedSite is three nodes and a backend in one subnet, with a router between them and the clients. The nodes have strict reverse path
@@ -218,10 +218,10 @@ func (s *sharedSite) others(nodes ...*harness.Node) []*harness.Node {
 }
 
 // stateOf returns what a node reports about the address.
-func (s *sharedSite) stateOf(n *harness.Node) (handover.AddressConnections, error) {
-	state, err := handover.ConnectionsEndpoint.Call(s.T.Context(), &n.Client().Client, nil)
+func (s *sharedSite) stateOf(n *harness.Node) (steering.AddressConnections, error) {
+	state, err := steering.ConnectionsEndpoint.Call(s.T.Context(), &n.Client().Client, nil)
 	if err != nil {
-		return handover.AddressConnections{}, err
+		return steering.AddressConnections{}, err
 	}
 	return state.Addresses[0], nil
 }

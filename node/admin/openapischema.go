@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"path"
@@ -50,9 +51,18 @@ func (b *schemaBuilder) referenceTo(key schemaKey) Object {
 	return Object{"$ref": "#/components/schemas/" + b.componentNames[key]}
 }
 
+// publishedNames holds the schemas whose type has moved since its release. Generated clients know them by these names.
+var publishedNames = map[string]string{
+	"OutcomeCounts":              "IdleCounts",
+	"SteeringAddressConnections": "HandoverAddressConnections",
+	"SteeringConnections":        "HandoverConnections",
+	"SteeringKeepLimit":          "HandoverKeepLimit",
+}
+
 // name returns a name such as MonitorStatus. It always has the package, so that a type in another one cannot change it.
 func (k schemaKey) name() string {
 	name := pascalCase(path.Base(k.goType.PkgPath()) + " " + k.goType.Name())
+	name = cmp.Or(publishedNames[name], name)
 	if !k.isResponse && !strings.HasSuffix(name, "Request") {
 		name += "Input"
 	}

@@ -93,10 +93,10 @@ func (c *Cluster) AwaitsAdmission() bool {
 	return c.Config().Expect <= 1 || c.Raft().FoundClusterAddr() != ""
 }
 
-// isJoiningExistingCluster reports whether this node is not a member yet, and a cluster may exist without it. Such a node
+// IsJoiningExistingCluster reports whether this node is not a member yet, and a cluster may exist without it. Such a node
 // must not take a virtual IP: it knows no other members, so it would outrank one that has lost its quorum. An initial voter does
 // know the size of its cluster, and may never be admitted if the quorum is lost right after the bootstrap.
-func (c *Cluster) isJoiningExistingCluster() bool {
+func (c *Cluster) IsJoiningExistingCluster() bool {
 	if _, admitted := c.State().Node(c.SelfID()); admitted {
 		return false
 	}

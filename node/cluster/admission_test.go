@@ -18,7 +18,6 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/testing/simhost"
-	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -77,7 +76,7 @@ func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret, o Option
 	if err := os.WriteFile(cfg.Cluster.Secret, secret.Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	resources, err := OpenStartupResources(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
+	resources, err := OpenStartupResources(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,12 +85,26 @@ func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret, o Option
 	o.Log = errorlog.NewFuncLogger(errorlog.Warn, func(errorlog.Level, uint64, string) {})
 	o.Tasks = task.NewSupervisor(func(text string) { t.Error(text) })
 	c := New(o)
+	c.SetFailover(idleFailover{})
 	if err := c.Open(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	return c
 }
+
+// idleFailover has no addresses, and is never ready.
+type idleFailover struct{}
+
+func (idleFailover) Prepare() (string, error)  { return "", nil }
+func (idleFailover) Start() error              { return nil }
+func (idleFailover) Stop(func()) error         { return nil }
+func (idleFailover) Describe(*gossip.NodeMeta) {}
+func (idleFailover) OnMembers()                {}
+func (idleFailover) OnViewChange()             {}
+func (idleFailover) OnRecords([]gossip.Record) {}
+func (idleFailover) Refresh()                  {}
+func (idleFailover) AddressProblem() string    { return "" }
 
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
@@ -115,11 +128,11 @@ func TestVoterWithoutAdmissionCompetesForVirtualIPsAsMinority(t *testing.T) {
 		eventually(t, "the bootstrap", func() bool { return len(c.Raft().Status().Voters) == 3 })
 		formed.Store(true)
 		eventually(t, "a report of the cluster", func() bool { return c.Raft().FoundClusterAddr() != "" })
-		if c.isJoiningExistingCluster() {
+		if c.IsJoiningExistingCluster() {
 			t.Error("the voter does not offer to hold virtual IPs")
 		}
-		if got := c.clusterViewForVIPs().Connectivity; got != vip.InMinority {
-			t.Errorf("one of three voters has the connectivity %d, want InMinority", got)
+		if got := c.Majority(); got.IsReached || got.ClusterSize != 3 {
+			t.Errorf("one of three voters has %+v", got)
 		}
 	})
 }

@@ -52,7 +52,7 @@ func (c *Cluster) localImpairments() (lacks capability.Set) {
 	if !raft.FollowsLog() {
 		lacks |= capability.FollowsLog
 	}
-	if c.versionState() == capability.VersionMissing || (c.startupResources.hasSharedConfig && c.isRejoining()) {
+	if c.versionState() == capability.VersionMissing || (c.startupResources.hasSharedConfig && c.IsRejoining()) {
 		lacks |= capability.RunsCurrentVersion
 	}
 	return lacks

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"os/exec"
 	"slices"
 	"sync"
@@ -18,16 +17,12 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/discovery/zone"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/failover/readiness"
-	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/internal/memo"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/transport"
@@ -44,7 +39,6 @@ type Cluster struct {
 	rpcHandlers        map[string]transport.Handler
 	membersOnlyRPCs    map[string]bool
 	joinHandler        transport.JoinHandler
-	dnsTXTRecordSource zone.TXTSource
 	link               atomic.Pointer[transport.Link]      // nil on a standalone node
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
 	gossip             atomic.Pointer[gossip.Gossip]       // nil until opened
@@ -55,17 +49,13 @@ type Cluster struct {
 	metaMu             task.SlowMutex                  // serializes updates of selfMeta
 	sendMetaMu         task.SlowMutex                  // serializes passing it to gossip
 	metaChanged        chan struct{}                   // wakes sendMetaChanges
-	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
-	vipHandover        vip.Handover                    // for the next vipAgent
-	vipFlapFile        *durable.File[vip.FlapHistory]  // nil without virtual IPs
-	connectionKeeper   vip.ConnectionKeeper            // may be nil
 	refusedNodes       sync.Map                        // the names of the nodes that checkJoinerVersion has logged
 	newCallers         memo.Value[int]
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
 	versionState       func() capability.VersionState
-	hasOtherSites      func() bool
-	replica            Replica // nil unless the node is an Ingress controller
+	failover           Failover // may be nil on a standalone node
+	replica            Replica  // nil unless the node is an Ingress controller
 	stopHooks          []stopHook
 	beforeServingHooks []func()
 	lastMemberStates   map[string]memberState // by node ID; used to log membership changes
@@ -84,16 +74,12 @@ type Cluster struct {
 	lastGossipJoin      atomic.Pointer[time.Time] // when JoinGossip last made an attempt
 	joinRejectionReason atomic.Pointer[string]    // why the other nodes reject this one at startup
 
-	portsOpenedAt           atomic.Pointer[time.Time] // nil until ReportPortsListen
+	portsOpenedAt           atomic.Pointer[time.Time] // nil until MarkPortsOpened
 	sharesLoadSince         atomic.Uint64             // see gossip.NodeMeta
-	rejoinedEpoch           atomic.Uint32             // see isRejoining
+	rejoinedEpoch           atomic.Uint32             // see IsRejoining
 	gossipStopped           atomic.Bool               // the node was removed from the cluster, or ReportEmptyMemberList was called
 	keepsServing            atomic.Bool               // see CloseWhileServing
 	admissionRecheckPending atomic.Bool               // a check for connected nodes that are no longer admitted is already scheduled
-
-	readiness    *readiness.Owner
-	factsMu      task.SlowMutex // keeps older facts from replacing newer ones
-	factsChanged chan struct{}  // wakes runPeriodicTasks
 
 	keysMu         task.SlowMutex
 	clusterSecrets []*transport.Secret // the first secret signs this node's TLS certificate
@@ -132,14 +118,7 @@ type Options struct {
 	// RaftStoreCheckCommand returns the command for a process that runs CheckRaftStore. If it is nil, the check runs in
 	// this process.
 	RaftStoreCheckCommand func(dir string) (*exec.Cmd, error)
-
-	BindDNSSocket func(*listen.AddressSpec) (*os.File, error)           // opens the DNS server's sockets
-	VIPHolder     func([]config.VirtualIP) (vip.VIPHolder, error)       // adds and removes virtual IPs
-	DrainIPs      func(addrs []netip.Addr, lost bool) (released func()) // drains the connections to virtual IPs that this node gives up
-	Loopback      *vip.Loopback                                         // nil unless the configuration has addresses for it
-	InheritedVIPs vip.Handover                                          // from the old process of an upgrade, or nil
-	Locality      func() string                                         // of the current configuration; may be nil
-	HasBGPSession func() bool                                           // may be nil
+	Locality              func() string // of the current configuration; may be nil
 }
 
 // New returns a Cluster that is not open yet.
@@ -148,14 +127,11 @@ func New(o Options) *Cluster {
 		opts:             o,
 		startupResources: o.StartupResources,
 		log:              o.Log,
-		vipHandover:      o.InheritedVIPs,
 		rpcHandlers:      map[string]transport.Handler{},
 		membersOnlyRPCs:  map[string]bool{},
 		metaChanged:      make(chan struct{}, 1),
-		factsChanged:     make(chan struct{}, 1),
 	}
 	c.SetVersionSource(func() capability.VersionState { return capability.VersionCommitted })
-	c.readiness = readiness.NewOwner(c.onDecision, c.logf)
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
 	c.store.RunsCurrentVersion = func() bool { return c.versionState() != capability.VersionMissing }
 	c.files = &durable.Dir{Host: c.startupResources.host, Path: c.DataDir(), Tasks: o.Tasks}
@@ -172,11 +148,7 @@ func New(o Options) *Cluster {
 
 // Open starts the cluster components. It does not wait for other nodes: the node serves its last known state.
 func (c *Cluster) Open() error {
-	err := c.open(c.opts.InitialState)
-	if err == nil {
-		err = c.startDNSServer()
-	}
-	if err != nil {
+	if err := c.open(c.opts.InitialState); err != nil {
 		return errors.Join(err, c.Close())
 	}
 	return nil
@@ -206,15 +178,11 @@ func (c *Cluster) ReportEmptyMemberList() {
 
 // Reopen rejoins the cluster after Close, on a node that has kept serving.
 func (c *Cluster) Reopen() error {
-	c.readiness.Update(func(f *readiness.Facts) { f.RejoinsUntil = c.rejoinDeadline() })
 	c.gossipStopped.Store(false)
 	if err := c.open(c.State()); err != nil {
 		return errors.Join(err, c.Close())
 	}
 	c.raftStateDuringUpgrade.Store(nil)
-	if err := c.startDNSServer(); err != nil { // keep rejoining the cluster even if weir's DNS server fails to start
-		c.log.Logf(errorlog.Alert, 0, "cluster: cannot restart the DNS server after the failed upgrade: %v", err)
-	}
 	return nil
 }
 
@@ -238,11 +206,10 @@ func (c *Cluster) open(initial *state.State) error {
 		c.backgroundTasks.Wait()
 		return nil
 	})
-	if err == nil {
-		c.vipAgent.Load().Start()
-		c.onStop("release virtual IPs", c.releaseVIPs)
+	if err != nil || c.Config() == nil {
+		return err
 	}
-	return err
+	return c.startFailover()
 }
 
 func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error {

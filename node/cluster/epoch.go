@@ -25,8 +25,8 @@ func (c *Cluster) hasSupersededState() bool {
 	return raft != nil && raft.HasSupersededState()
 }
 
-// isRejoining reports whether this node has missed a forced recovery, and has yet to serve the state and the configuration that followed.
-func (c *Cluster) isRejoining() bool {
+// IsRejoining reports whether this node has missed a forced recovery, and has yet to serve the state and the configuration that followed.
+func (c *Cluster) IsRejoining() bool {
 	raft := c.Raft()
 	missed := raft.MissedEpoch()
 	if missed <= c.rejoinedEpoch.Load() {

@@ -25,7 +25,7 @@ func (c *Cluster) openGossip() error {
 		Level: state.MaxFeatureLevel, Impairments: uint8(c.localImpairments()), Witness: c.IsWitness(),
 	}
 	var err error
-	meta.Addresses, err = c.prepareVIPs()
+	meta.Addresses, err = c.failover.Prepare()
 	if err != nil {
 		return err
 	}
@@ -47,10 +47,17 @@ func (c *Cluster) openGossip() error {
 		Log:              func(level, text string) { c.logf(level, "%s", text) },
 	}
 	c.opts.Observer.Subscribe(&options)
+	observeRecords := options.OnRecords
+	options.OnRecords = func(list []gossip.Record) {
+		c.failover.OnRecords(list)
+		if observeRecords != nil {
+			observeRecords(list)
+		}
+	}
 	c.isGossipDelayed.Store(c.isMemberOfLargeCluster()) // until delayGossip returns
 	opened, err := gossip.Open(options)
 	if err != nil {
-		return errors.Join(err, c.vipAgent.Load().Close(func() {})) // close the virtual IP agent too, or the privileged process would wait for it to disconnect
+		return errors.Join(err, c.failover.Stop(func() {})) // or the privileged process would wait for the agent of the virtual IPs
 	}
 	c.gossip.Store(opened)
 	return nil
@@ -68,8 +75,7 @@ func (c *Cluster) onMembers(list []gossip.Member) {
 	list = c.keepAdmittedMembers(list)
 	c.logMemberChanges(list)
 	c.opts.Observer.OnMembers(list)
-	c.vipAgent.Load().Wake()
-	c.wakeComparison()
+	c.failover.OnMembers()
 }
 
 // memberState is a node's last state in gossip.
@@ -143,14 +149,15 @@ func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 			if c.Raft().Removed() {
 				c.stopGossipAfterRemoval()
 			}
-			c.RefreshReadiness()
-		case <-c.factsChanged:
-			c.RefreshReadiness()
+			c.RefreshMeta()
 		case <-secrets.C:
 			c.applySecrets(c.State())
 		}
 	}
 }
+
+// HasLeftGossip reports whether the node was removed from the cluster, or has called ReportEmptyMemberList.
+func (c *Cluster) HasLeftGossip() bool { return c.gossipStopped.Load() }
 
 // stopGossipAfterRemoval stops gossip on a removed node. From then on the node ignores the others and runs all health
 // checks and DNS lookups itself.
@@ -203,27 +210,6 @@ func (c *Cluster) CloseWhileServing() error {
 	defer c.keepsServing.Store(false)
 	return c.Close()
 }
-
-// metaBroadcastTimeout bounds the wait for a metadata update to be broadcast.
-const metaBroadcastTimeout = time.Second
-
-// SetSharesLoad publishes in gossip whether this node takes part in load sharing.
-func (c *Cluster) SetSharesLoad(on bool) {
-	if on == (c.sharesLoadSince.Load() != 0) {
-		return
-	}
-	var since uint64
-	if on {
-		since = uint64(max(1, time.Now().UnixMilli()))
-	}
-	c.sharesLoadSince.Store(since)
-	if c.Gossip() != nil && !c.gossipStopped.Load() {
-		c.sendMeta(0, func(*gossip.NodeMeta) {})
-	}
-}
-
-// SelfGossipMeta returns this node's gossip metadata.
-func (c *Cluster) SelfGossipMeta() gossip.NodeMeta { return *c.selfMeta.Load() }
 
 // GossipStats returns the gossip counters, which are zero until gossip is open.
 func (c *Cluster) GossipStats() (s gossip.Stats) {

@@ -10,19 +10,21 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // joinLookupTimeout bounds the DNS lookups of ListenAddr.
 const joinLookupTimeout = 5 * time.Second
 
+// LeasedAddrsFunc returns the addresses that weir has added to a host. They move between nodes, so none can be a node's own.
+type LeasedAddrsFunc func(host.Host) []netip.Addr
+
 // ListenAddr returns the address at which other nodes reach this one: that of the listen directive, or else one of
 // the host's addresses, chosen by selectListenAddr.
-func ListenAddr(h host.Host, conf *config.Cluster) (netip.AddrPort, error) {
+func ListenAddr(h host.Host, conf *config.Cluster, leasedAddrs LeasedAddrsFunc) (netip.AddrPort, error) {
 	if conf.Listen.IsValid() {
 		return conf.Listen, nil
 	}
-	local, err := interfaceAddrs(h)
+	local, err := interfaceAddrs(h, leasedAddrs(h))
 	if err != nil {
 		return netip.AddrPort{}, conf.Pos.Errorf(`cannot list this host's addresses: %v; define "listen" in the "cluster" block`, err)
 	}
@@ -73,8 +75,7 @@ func selectListenAddr(conf *config.Cluster, local []netip.Prefix, seeds []netip.
 }
 
 // interfaceAddrs returns the addresses of the host's network interfaces, except those that weir has added.
-func interfaceAddrs(h host.Host) (list []netip.Prefix, err error) {
-	leased := vip.LeasedAddrs(h)
+func interfaceAddrs(h host.Host, leased []netip.Addr) (list []netip.Prefix, err error) {
 	addrs, err := h.InterfaceAddrs()
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && !slices.Contains(leased, p.Addr()) {

@@ -10,7 +10,6 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // voterList is the set of Raft voters as of a position in the log.
@@ -120,31 +119,34 @@ func (c *Cluster) activeMembers() (ids []state.NodeID) {
 	return ids
 }
 
-// setConnectivity records in v whether this node reaches a majority of the voters. isAlone means that it sees no other node.
-func (c *Cluster) setConnectivity(v *vip.ClusterView, isAlone bool) {
+// Majority says whether a node reaches a majority of the voters.
+type Majority struct {
+	IsReached   bool
+	ClusterSize int  // 0 if the node knows no cluster yet
+	IsOnlyVoter bool // the node is a majority by itself
+}
+
+// Majority returns whether this node reaches a majority of the voters.
+func (c *Cluster) Majority() Majority {
 	voters := c.newestVoters().IDs
 	reached, total := c.countVotes(voters)
 	if total == 0 { // all voters abstain, or none is known
 		reached, total = c.countVotes(c.activeMembers())
 	}
-	size := max(c.NumKnownNodes(), len(voters)) // the initial voters are admitted only after the bootstrap
-	v.Unformed = size == 0
-	v.IsIsolated = !isAlone && c.Gossip().Isolated()
-	switch {
-	case !v.Unformed && reached < quorumSize(total):
-		v.Connectivity = vip.InMinority
-	case v.IsIsolated:
-		v.Connectivity = vip.Isolated
-	case !isAlone || size <= 1:
-		v.Connectivity = vip.InMajority
-	default:
-		v.Connectivity = vip.LastRemainingNode
-		if _, members := c.countVotes(c.activeMembers()); members > 1 { // its own vote does not show that its network works
-			v.Connectivity = vip.InMinority
-		}
-	}
 	leader, _ := c.Raft().Leader() // a saved list may date from before this node handed its vote over
-	v.IsOnlyVoter = len(voters) == 1 && leader == c.SelfID()
+	return Majority{
+		IsReached:   reached >= quorumSize(total),
+		ClusterSize: max(c.NumKnownNodes(), len(voters)), // the initial voters are admitted only after the bootstrap
+		IsOnlyVoter: len(voters) == 1 && leader == c.SelfID(),
+	}
+}
+
+// NumActiveMembers returns the number of members that were neither replaced nor left behind by a recovery, and how many of them have not
+// stopped.
+func (c *Cluster) NumActiveMembers() (all, running int) {
+	ids := c.activeMembers()
+	_, running = c.countVotes(ids)
+	return len(ids), running
 }
 
 func quorumSize(voters int) int { return voters/2 + 1 }

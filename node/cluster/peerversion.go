@@ -32,7 +32,7 @@ func (c *Cluster) IsTooOld(ctx context.Context, addr, version string) bool {
 // checkJoinerVersion implements consensus.Options.CheckJoiner. A node that does not serve refuses none, because it may be the one that
 // waits for the others to be upgraded.
 func (c *Cluster) checkJoinerVersion(ctx context.Context, name, addr, version string) error {
-	if !c.readiness.Facts().PortsListen || !c.IsTooOld(ctx, addr, version) {
+	if !c.HasOpenedPorts() || !c.IsTooOld(ctx, addr, version) {
 		return nil
 	}
 	err := fmt.Errorf("node %q is older than weir %s, so it cannot run beside this version; stop it, install weir %s, and start it",

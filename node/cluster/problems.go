@@ -30,7 +30,7 @@ type raftStatusResponse struct {
 // handleRaftStatus serves rpcRaftStatus.
 func (c *Cluster) handleRaftStatus(context.Context, []byte) ([]byte, error) {
 	s := c.Raft().Status()
-	return json.Marshal(raftStatusResponse{Leader: string(s.Leader), Stopped: s.StopReason, Closed: c.RejectionReason(), Address: c.vipProblem()})
+	return json.Marshal(raftStatusResponse{Leader: string(s.Leader), Stopped: s.StopReason, Closed: c.RejectionReason(), Address: c.failover.AddressProblem()})
 }
 
 // SetRejectionReason records why the other nodes reject this one at startup, or "" once they admit it. It reports
@@ -39,7 +39,7 @@ func (c *Cluster) SetRejectionReason(why string) (changed bool) {
 	changed = c.RejectionReason() != why
 	c.joinRejectionReason.Store(&why)
 	if changed {
-		c.RefreshReadiness()
+		c.failover.Refresh()
 	}
 	return changed
 }

@@ -30,7 +30,9 @@ type StartupResources struct {
 
 // OpenStartupResources opens the data directory, node identity and cluster port that cfg names, for a process that will
 // run as owner. retryAsUser must call its argument, and call it again as owner if permission is denied.
-func OpenStartupResources(h host.Host, cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
+func OpenStartupResources(
+	h host.Host, cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error, leasedAddrs LeasedAddrsFunc,
+) (*StartupResources, error) {
 	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster, host: h, hasSharedConfig: cfg.Shared != nil}
 	var err error
 	if r.DataDir == "" {
@@ -47,7 +49,7 @@ func OpenStartupResources(h host.Host, cfg *config.Config, owner transport.FileO
 		if err != nil {
 			return nil, cfg.RedactError(err)
 		}
-		conf.Listen, err = ListenAddr(h, &conf)
+		conf.Listen, err = ListenAddr(h, &conf, leasedAddrs)
 		if err != nil {
 			return nil, err
 		}

@@ -130,7 +130,7 @@ func (s *membershipSync) update(ctx context.Context) {
 	}
 	if hasRosterChanged || !next.Voters.hasSameVoters(before.Voters) {
 		s.file.Set(next)
-		c.vipAgent.Load().Wake()
+		c.failover.OnViewChange()
 	}
 	s.publish(keyRosterTag, binary.BigEndian.AppendUint64(nil, s.rosterTag))
 }

@@ -8,9 +8,9 @@ import (
 )
 
 // Metrics implements admin.MetricSource.
-func (svc *Service) Metrics() []admin.Metric {
-	virtualIPs := sync.OnceValue(svc.VirtualIPs)
-	sessions := sync.OnceValue(svc.speaker.Status)
+func (s *Service) Metrics() []admin.Metric {
+	virtualIPs := sync.OnceValue(s.VirtualIPs)
+	sessions := sync.OnceValue(s.opts.Speaker.Status)
 	return []admin.Metric{
 		{
 			Name:   "weir_cluster_address_nodes",

@@ -58,12 +58,12 @@ var problemKinds = admin.ProblemKinds{
 }
 
 // Problems implements admin.Feature.
-func (svc *Service) Problems() []admin.Problem {
+func (s *Service) Problems() []admin.Problem {
 	node := ""
-	if conf := svc.cluster.Config(); conf != nil {
+	if conf := s.cluster.Config(); conf != nil {
 		node = conf.Node
 	}
-	return problemsOf(node, svc.VirtualIPs(), svc.BGP())
+	return problemsOf(node, s.VirtualIPs(), s.BGP())
 }
 
 // problemsOf returns the problems in the status of a node, whose name is empty if it is standalone. routing may be nil.

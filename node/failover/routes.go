@@ -27,16 +27,16 @@ type NodeBGPSession struct {
 }
 
 // Routes implements admin.Feature.
-func (svc *Service) Routes() []admin.Route {
-	return []admin.Route{BGPSessionsEndpoint.Handle(svc.handleBGPSessions)}
+func (s *Service) Routes() []admin.Route {
+	return []admin.Route{BGPSessionsEndpoint.Handle(s.handleBGPSessions)}
 }
 
-func (svc *Service) handleBGPSessions(r *admin.Request, _ admin.None) (BGPSessionList, error) {
-	byNode, coverage := svc.bgpQuery.All(r.Context(), svc.env.ServingNodes(), admin.None{})
+func (s *Service) handleBGPSessions(r *admin.Request, _ admin.None) (BGPSessionList, error) {
+	byNode, coverage := s.bgpQuery.All(r.Context(), s.env.ServingNodes(), admin.None{})
 	list := BGPSessionList{Coverage: coverage, Sessions: []NodeBGPSession{}}
 	for i, sessions := range byNode {
-		for _, s := range sessions {
-			list.Sessions = append(list.Sessions, NodeBGPSession{Node: coverage.Nodes[i], SessionStatus: s})
+		for _, session := range sessions {
+			list.Sessions = append(list.Sessions, NodeBGPSession{Node: coverage.Nodes[i], SessionStatus: session})
 		}
 	}
 	return list, nil

@@ -3,6 +3,7 @@ package failover
 import (
 	"slices"
 
+	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/bgp"
 )
@@ -27,11 +28,11 @@ type HookStatus struct {
 }
 
 // VirtualIPs returns the virtual IPs in this node's configuration.
-func (svc *Service) VirtualIPs() (list []VirtualIP) {
-	if svc.cluster.Config() == nil {
+func (s *Service) VirtualIPs() (list []VirtualIP) {
+	if s.cluster.Config() == nil {
 		return nil
 	}
-	for _, v := range svc.cluster.VIPStatus() {
+	for _, v := range s.VIPStatus() {
 		status := VirtualIP{Address: v.Address, Nodes: []admin.NodeName{}, Problem: v.Problem, Warning: v.Warning, NoStandby: v.NoFailoverNode}
 		if v.HasHook {
 			status.Hook = &HookStatus{Problem: v.HookProblem, Failures: v.HookFailures}
@@ -59,13 +60,20 @@ func (s *BGPStatus) Announces() bool {
 }
 
 // BGP returns the status of this node's sessions, or nil if it has no bgp block.
-func (svc *Service) BGP() *BGPStatus {
-	if svc.speaker == nil {
+func (s *Service) BGP() *BGPStatus {
+	if s.opts.Speaker == nil {
 		return nil
 	}
 	return &BGPStatus{
-		Sessions:         svc.speaker.Status(),
-		AddressProblems:  svc.speaker.AddressProblems(),
-		NoOtherAnnouncer: !svc.cluster.OtherNodeAnnounces(),
+		Sessions:         s.opts.Speaker.Status(),
+		AddressProblems:  s.opts.Speaker.AddressProblems(),
+		NoOtherAnnouncer: !s.otherNodeAnnounces(),
 	}
+}
+
+// otherNodeAnnounces reports whether another node is ready and has a BGP session.
+func (s *Service) otherNodeAnnounces() bool {
+	return slices.ContainsFunc(s.cluster.Members(), func(m gossip.Member) bool {
+		return m.ID != string(s.cluster.SelfID()) && m.Alive && m.Ready && m.HasBGPSession
+	})
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -39,7 +38,6 @@ type clusterAPI interface {
 	NumAliveNodes() int
 	PairRecoveryAdvice() string
 	Raft() *consensus.Consensus
-	Readiness() *readiness.Owner
 	SelfCapabilities() capability.Set
 	SelfID() state.NodeID
 	State() *state.State

@@ -46,7 +46,7 @@ func (svc *Service) LocalStatus() Status {
 		ID: string(svc.cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.DataDir(), Applied: raftStatus.Applied,
 		RaftStopped: raftStatus.StopReason, PortsClosed: svc.syncer.PortsClosedReason(), Draining: svc.balancer.Readiness() == lb.Draining,
 	}
-	out.NotReadyReason = svc.cluster.Readiness().Decision().Reason
+	out.NotReadyReason = svc.opts.Failover.Readiness().Decision().Reason
 	out.Build = buildinfo.ID()
 	out.BGP = svc.opts.Failover.BGP()
 	if conf == nil {

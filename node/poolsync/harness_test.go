@@ -33,6 +33,7 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string) *testNode {
 	pools := New(Options{Balancer: n.Balancer, Resolver: n.Resolver, Log: n.Log, Host: n.Host})
 	syncer.Balancer = n.Balancer
 	syncer.Pools = pools
+	syncer.ReportPortsListen = n.Failover.ReportPortsListen
 	syncer.Attach(n.Cluster)
 	pools.Attach(n.Cluster, syncer)
 	if err := pools.LoadLookupResults(s.savedLookups); err != nil {

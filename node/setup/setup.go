@@ -23,6 +23,7 @@ import (
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -128,7 +129,7 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	if err := p.render(); err != nil {
 		return nil, err
 	}
-	p.Listen, err = cluster.ListenAddr(p.host, p.Config.Cluster)
+	p.Listen, err = cluster.ListenAddr(p.host, p.Config.Cluster, vip.LeasedAddrs)
 	if err != nil {
 		return nil, fmt.Errorf("%w, by passing --listen ADDRESS", stripFileAndLine(err))
 	}
@@ -172,7 +173,7 @@ func errOtherCluster(c *config.Cluster) error {
 // checkNodeOptions returns the address in the file's cluster block, or an error if node contradicts that block.
 func (p *PendingFileChanges) checkNodeOptions(node NodeOptions) (netip.AddrPort, error) {
 	c := p.before.Cluster
-	listen, err := cluster.ListenAddr(p.host, c)
+	listen, err := cluster.ListenAddr(p.host, c, vip.LeasedAddrs)
 	if err != nil {
 		return listen, err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/failover/reach"
 )
 
 // recordKindConfigHash is the gossip record, with key 0, in which each node publishes the hash of its configuration.
@@ -112,10 +111,6 @@ func (f *Syncer) onGossipRecords(list []gossip.Record) {
 	for _, r := range list {
 		if cluster.IsLocalityRecord(r) {
 			notify(f.liveNodes.wakeup)
-			continue
-		}
-		if r.Kind == reach.RecordKind {
-			f.CheckServiceNow()
 			continue
 		}
 		f.driftMu.Lock()

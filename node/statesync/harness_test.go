@@ -30,6 +30,7 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 	pools := poolsync.New(poolsync.Options{Balancer: n.Balancer, Resolver: n.Resolver, Log: n.Log, Host: n.Host})
 	syncer.Balancer = n.Balancer
 	syncer.Pools = pools
+	syncer.ReportPortsListen = n.Failover.ReportPortsListen
 	syncer.Attach(n.Cluster)
 	pools.Attach(n.Cluster, syncer)
 	n.Start(t, pools.Close)

@@ -151,7 +151,6 @@ func (f *Syncer) OnMembers(members []gossip.Member) {
 		f.newSessions.resume()
 	}
 	f.Pools.OnMembersChanged()
-	f.CheckServiceNow() // a node that has become impaired waits only briefly for the probe results of its successors
 }
 
 func (f *Syncer) openReportGateIfDue() {

@@ -29,9 +29,9 @@ func (f *Syncer) AcceptOtherSites() {
 	f.configDrift.acceptsOtherSites = true
 }
 
-// hasOtherSites reports whether a node with "shared_config" awaits the first version, and its sites differ from those of the oldest node
+// HasOtherSites reports whether a node with "shared_config" awaits the first version, and its sites differ from those of the oldest node
 // with addresses. They count as different until both are known, because the others act on this node's claims as soon as it is ready.
-func (f *Syncer) hasOtherSites() bool {
+func (f *Syncer) HasOtherSites() bool {
 	f.driftMu.Lock()
 	configuredAt := f.configDrift.configuredAt
 	awaitsFirstVersion := f.configDrift.awaitsFirstVersion

@@ -265,13 +265,12 @@ func (f *Syncer) OpenClientPorts() {
 	}
 	err := f.Balancer.ListenThen(func() {
 		f.clientPortsOpen.Store(true)
-		f.cluster.ReportPortsListen()
-		f.CheckServiceNow()
+		f.ReportPortsListen()
 	})
 	if err != nil {
 		f.log.Logf(errorlog.Emerg, 0, "%v", err)
 	}
-	f.cluster.AwaitReadinessBroadcast()
+	f.cluster.AwaitMetaBroadcast()
 }
 
 // ClientPortsOpen reports whether OpenClientPorts has opened the client ports.

@@ -3,7 +3,6 @@
 //	state                     carried by        file
 //	upstream edits, keyvals   Raft              apply.go
 //	sticky and ticket keys    Raft              keys.go
-//	reachable upstreams       gossip            service.go and package reach
 //	health reports            gossip            health.go
 //	sessions, limit counts    gossip and RPC    sessions.go, newsessions.go, rebalance.go
 //	configuration hashes      gossip and RPC    drift.go, fingerprint.go
@@ -26,8 +25,6 @@ import (
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/failover/reach"
-	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -37,6 +34,8 @@ type Syncer struct {
 	Balancer           *lb.Balancer       // must be set before Attach
 	Pools              poolsAPI           // must be set before the cluster is opened
 	SharedConfigWaiter SharedConfigWaiter // may be nil; must be set before the cluster is opened
+	// ReportPortsListen is called when the startup sync has opened the client ports. It must be set before the cluster is opened.
+	ReportPortsListen func()
 
 	// oldProcessHashesByAddress is set by LoadHashOrigin.
 	oldProcessHashesByAddress bool
@@ -54,8 +53,6 @@ type Syncer struct {
 	stickyRing, ticketRing state.KeyRing
 	bootstrapStickyKey     []byte       // sticky key derived from the cluster secret
 	lastAppliedKeyvalState *state.State // the state whose keyval entries were last applied to the balancer
-
-	service serviceMonitor
 
 	applyingState bool // used only by OnState
 
@@ -99,9 +96,6 @@ func New(log *errorlog.Logger) *Syncer {
 // Attach connects f to the cluster that it observes, which must not be open yet.
 func (f *Syncer) Attach(c *cluster.Cluster) {
 	f.cluster = c
-	c.SetSiteComparison(f.hasOtherSites)
-	f.service = serviceMonitor{tracker: reach.NewTracker(f.Balancer, c), wakeup: make(chan struct{}, 1)}
-	f.Balancer.FollowReadiness(func() lb.Readiness { return readinessOf(c.Readiness().Decision().State) })
 	if c.Config() == nil {
 		return
 	}
@@ -182,31 +176,10 @@ func (f *Syncer) runPeriodicTasks(ctx context.Context) {
 	}
 }
 
-// LastFaultAt implements lb.Options.LastFaultAt.
-func (f *Syncer) LastFaultAt() time.Time { return f.cluster.LastFaultAt() }
-
-// AnnounceDrain reports that the node is shutting down. f may be nil.
-func (f *Syncer) AnnounceDrain() {
-	if f != nil {
-		f.cluster.Readiness().Update(func(facts *readiness.Facts) { facts.Stopping = true })
-		f.cluster.AwaitReadinessBroadcast()
-	}
-}
-
-// Rejoin reopens the cluster after a failed upgrade. The caller must then call ApplyConfig.
-func (f *Syncer) Rejoin() error {
-	if err := f.cluster.Reopen(); err != nil {
-		return err
-	}
-	f.cluster.AwaitReadinessBroadcast()
-	return nil
-}
-
 // ApplyConfig publishes the hash of a newly activated configuration to the other nodes, and starts importing its
 // upstream state files into Raft.
 func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	f.updateFingerprint(cfg)
-	f.startServiceMonitor()
 	f.cancelStateFileImport()
 	ctx, cancel := context.WithCancel(f.cluster.Context())
 	f.cancelStateFileImport = cancel

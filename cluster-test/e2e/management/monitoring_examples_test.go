@@ -33,14 +33,8 @@ func TestMonitoring(t *testing.T) {
 		"process_cpu_seconds_total":     true,
 		"process_resident_memory_bytes": true,
 	}
-	sources := read("api", "metrics.go") + read("node", "monitor", "metrics.go") + read("node", "internal", "steering", "status.go")
-	featureFiles, _ := fs.Glob(os.DirFS(harness.RepoRoot), "node/feature/*/*.go") // fails only for a malformed pattern
-	for _, file := range featureFiles {
-		if !strings.HasSuffix(file, "_test.go") {
-			sources += read(file)
-		}
-	}
-	for _, m := range regexp.MustCompile(`(?:metricSpec\{|\bName:)\s*"(weir_\w+)"`).FindAllStringSubmatch(sources, -1) {
+	sources := read("api", "metrics.go") + nodeSources(t)
+	for _, m := range regexp.MustCompile(`(?:metricSpec\{|\tName:)\s*"(weir_\w+)"`).FindAllStringSubmatch(sources, -1) {
 		if known[m[1]] {
 			t.Errorf("the metric %s is defined twice", m[1])
 		}
@@ -127,4 +121,23 @@ func TestMonitoring(t *testing.T) {
 			check("a variable", series[:strings.LastIndex(series, ",")])
 		}
 	}
+}
+
+// nodeSources returns the Go source of the control plane, without its tests.
+func nodeSources(t *testing.T) string {
+	t.Helper()
+	root := os.DirFS(harness.RepoRoot)
+	var sources strings.Builder
+	err := fs.WalkDir(root, "node", func(file string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
+			return err
+		}
+		text, err := fs.ReadFile(root, file)
+		sources.Write(text)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sources.String()
 }

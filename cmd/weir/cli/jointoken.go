@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/setup"
@@ -123,7 +124,7 @@ func (e *commandInvocation) joinSeeds(ctx context.Context, cfg *config.Config) (
 		if saved := cluster.SavedGossipAddrs(cfg.Data); len(saved) > 0 {
 			return saved, nil
 		}
-		own, err := cluster.ListenAddr(e.program.Host, cfg.Cluster)
+		own, err := cluster.ListenAddr(e.program.Host, cfg.Cluster, vip.LeasedAddrs)
 		return []string{own.String()}, err
 	}
 	for i := range nodes {

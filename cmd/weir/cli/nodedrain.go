@@ -10,6 +10,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/failover/handover"
+	"github.com/weir-lb/weir/node/failover/steering"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -112,11 +113,11 @@ func (e *commandInvocation) setKeepLimit(ctx context.Context) error {
 	if e.opts.drainTimeout == nil || e.skipsDrainWait() {
 		return nil
 	}
-	state, err := handover.ConnectionsEndpoint.Call(ctx, e.client, nil)
+	state, err := steering.ConnectionsEndpoint.Call(ctx, e.client, nil)
 	if err != nil || len(state.Addresses) == 0 {
 		return err
 	}
-	_, err = handover.KeepLimitEndpoint.Send(ctx, e.client, nil, handover.KeepLimit{Seconds: e.opts.drainTimeout.Seconds()})
+	_, err = steering.KeepLimitEndpoint.Send(ctx, e.client, nil, steering.KeepLimit{Seconds: e.opts.drainTimeout.Seconds()})
 	return err
 }
 
@@ -182,7 +183,7 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 	if err != nil {
 		return err
 	}
-	kept, err := handover.ConnectionsEndpoint.Call(ctx, c, nil)
+	kept, err := steering.ConnectionsEndpoint.Call(ctx, c, nil)
 	if err != nil {
 		return err
 	}
@@ -216,7 +217,7 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 
 // followKeptConnections records which moves have closed their connections, and returns the number of those that remain. It includes
 // closed ones whose data is still being sent.
-func (w *drainWatch) followKeptConnections(state handover.Connections) (kept int64) {
+func (w *drainWatch) followKeptConnections(state steering.Connections) (kept int64) {
 	w.Closed = nil
 	for _, a := range state.Addresses {
 		kept += int64(a.RemainingConnections)

@@ -14,7 +14,11 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover"
+	"github.com/weir-lb/weir/node/failover/steering"
+	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -30,9 +34,10 @@ type Node struct {
 	Log      *errorlog.Logger
 	Stderr   *Output
 
-	Balancer *lb.Balancer     // set by Prepare
-	Cluster  *cluster.Cluster // set by Prepare
-	Stop     func()           // set by Start
+	Balancer *lb.Balancer      // set by Prepare
+	Cluster  *cluster.Cluster  // set by Prepare
+	Failover *failover.Service // set by Prepare
+	Stop     func()            // set by Start
 
 	parent    *Cluster
 	client    *http.Transport
@@ -65,7 +70,7 @@ func (s *Cluster) NewNode(t *testing.T, i int, conf string) *Node {
 	return n
 }
 
-// Prepare creates the balancer and the cluster, and compiles the configuration.
+// Prepare creates the balancer, the cluster and its failover, and compiles the configuration.
 func (n *Node) Prepare(t *testing.T, syncer Syncer, options ...func(*cluster.Options)) {
 	t.Helper()
 	balancer := lb.Options{Logs: errorlog.NewOutputSet(errorlog.Options{Stderr: n.Stderr}), Log: n.Log, Resolver: n.Resolver, Host: n.Host}
@@ -74,7 +79,7 @@ func (n *Node) Prepare(t *testing.T, syncer Syncer, options ...func(*cluster.Opt
 	}
 	var err error
 	owner := transport.FileOwner{UID: -1, GID: -1}
-	n.resources, err = cluster.OpenStartupResources(n.Host, n.Config, owner, func(run func() error) error { return run() })
+	n.resources, err = cluster.OpenStartupResources(n.Host, n.Config, owner, func(run func() error) error { return run() }, vip.LeasedAddrs)
 	check(t, err)
 	n.Balancer, err = lb.New(balancer)
 	check(t, err)
@@ -85,6 +90,9 @@ func (n *Node) Prepare(t *testing.T, syncer Syncer, options ...func(*cluster.Opt
 		set(&o)
 	}
 	n.Cluster = cluster.New(o)
+	env := &admin.Env{Cluster: n.Cluster, Log: n.Log, Host: n.Host, Files: n.Cluster.Files()}
+	n.Failover = failover.New(env, failover.Options{Cluster: n.Cluster, Balancer: n.Balancer, Steering: steering.Options{Config: n.Config}})
+	n.Cluster.SetFailover(n.Failover)
 }
 
 // Start opens the cluster and activates the configuration. Stop calls onStop between closing the cluster and the balancer.
@@ -106,6 +114,7 @@ func (n *Node) Start(t *testing.T, onStop func()) {
 	})
 	t.Cleanup(n.Stop)
 	n.prepared.Start()
+	n.Failover.StartProbing()
 }
 
 func check(t *testing.T, err error) {

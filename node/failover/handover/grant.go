@@ -98,7 +98,7 @@ func (g *grant) await(ctx context.Context) error {
 
 // checkWithoutAddresses is await for a node whose clients, if it has any, follow its readiness. The last such node may drain.
 func (g *grant) checkWithoutAddresses(ctx context.Context, v *view) error {
-	if v.hasAddresses || !v.self.Ready || len(g.syncer.Reach().InUse()) == 0 {
+	if v.hasAddresses || !v.self.Ready || len(g.failover.Reach().InUse()) == 0 {
 		return nil
 	}
 	v.addresses = []address{{kind: byReadiness, isHere: true}}
@@ -125,7 +125,7 @@ func (g *grant) survey(ctx context.Context, v *view) []peer {
 	})
 	var checked []peer
 	if len(unchecked) > 0 {
-		g.uses = mergeUses(g.syncer.Reach().InUse(), peers)
+		g.uses = mergeUses(g.failover.Reach().InUse(), peers)
 		checked = g.check(ctx, unchecked)
 	}
 	for i := range peers {
@@ -148,7 +148,7 @@ func (g *grant) check(ctx context.Context, peers []peer) []peer {
 		all = append(all, p.findings...)
 	}
 	if len(all) > 0 {
-		own = g.syncer.Reach().Check(ctx, usesOf(g.uses, all))
+		own = g.failover.Reach().Check(ctx, usesOf(g.uses, all))
 	}
 	if ctx.Err() != nil { // an interrupted probe is no shared failure
 		own = nil

@@ -19,7 +19,7 @@ import (
 // rpcOffer takes an offerRequest and returns an offer.
 const rpcOffer = "handover"
 
-// standBackInterval is how often a node that stands back probes again. It is shorter than the effect of cluster.Cluster.StandBack.
+// standBackInterval is how often a node that stands back probes again. It is shorter than the effect of failover.Service.StandBack.
 const standBackInterval = 20 * time.Second
 
 // offerRequest selects the optional parts of an offer.
@@ -94,30 +94,29 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 	var o offer
 	details := &o.Details
 	if request.ListsUses {
-		details.Uses = svc.syncer.Reach().InUse()
+		details.Uses = svc.failover.Reach().InUse()
 	}
 	if request.IsDrain {
-		svc.syncer.Reach().ForgetChecks()
+		svc.failover.Reach().ForgetChecks()
 	}
 	if len(request.Check) > 0 {
-		details.Findings = svc.syncer.Reach().Check(ctx, request.Check)
+		details.Findings = svc.failover.Reach().Check(ctx, request.Check)
 	}
 	// Asking is read before the decision, because a node stops asking after it has begun to drain.
 	o.Asking = svc.isAsking.Load()
-	decision := svc.cluster.Readiness().Decision()
-	self, _, hasMajority := svc.cluster.AddressView()
+	view := svc.failover.View()
 	routing := svc.failover.BGP()
-	o.Ready = decision.IsReady() && self.Ready
+	o.Ready = view.Decision.IsReady() && view.Self.Ready
 	o.Announces = o.Ready && routing.Announces()
-	o.Claims = []byte(vip.EncodeClaims(self.Claims))
-	details.NotReadyReason = cmp.Or(decision.Reason, self.NotReadyReason)
-	details.Flapping = decision.State == readiness.Flapping
-	details.ReturnsAt = decision.ReturnsAt
-	details.FailingCheck = svc.cluster.Readiness().Facts().LocalCheck.Failure
-	details.IsOutranked = !svc.cluster.Readiness().History().OutrankedSince.IsZero()
-	details.HasMajority = hasMajority
+	o.Claims = []byte(vip.EncodeClaims(view.Self.Claims))
+	details.NotReadyReason = cmp.Or(view.Decision.Reason, view.Self.NotReadyReason)
+	details.Flapping = view.Decision.State == readiness.Flapping
+	details.ReturnsAt = view.Decision.ReturnsAt
+	details.FailingCheck = view.FailingCheck
+	details.IsOutranked = view.IsOutranked
+	details.HasMajority = view.HasMajority
 	details.HasBGP = routing != nil
-	for i, status := range svc.cluster.VIPStatus() {
+	for i, status := range svc.failover.VIPStatus() {
 		conf := &svc.cluster.Config().Addresses[i]
 		details.VirtualIPs = append(details.VirtualIPs, ipDetails{
 			Addr:          conf.Addr(),
@@ -136,7 +135,7 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 // standBack makes this node the last choice for virtual IPs, until it reaches the upstreams or the draining node is ready again.
 // Otherwise the addresses would move here after the drain, to even out their spread.
 func (svc *Service) standBack(drainingID string, missed []reach.Use) {
-	svc.cluster.StandBack()
+	svc.failover.StandBack()
 	request := &standBackRequest{drainingID: drainingID, missed: missed}
 	svc.standsBack.Store(request)
 	svc.env.Log.Logf(errorlog.Warn, 0, "cluster: this node has not reached upstream %s; it leaves the virtual IPs of a draining node to others",
@@ -144,7 +143,7 @@ func (svc *Service) standBack(drainingID string, missed []reach.Use) {
 	ctx := svc.cluster.Context()
 	svc.cluster.Go("stand back", func() {
 		for tick.Sleep(ctx, standBackInterval) && svc.standsBack.Load() == request && svc.stillApplies(ctx, request) {
-			svc.cluster.StandBack()
+			svc.failover.StandBack()
 		}
 	})
 }
@@ -159,7 +158,7 @@ func (svc *Service) stillApplies(ctx context.Context, r *standBackRequest) bool 
 	if m, _ := svc.cluster.Member(r.drainingID); m.Alive && m.Ready {
 		return false
 	}
-	findings := svc.syncer.Reach().Check(ctx, r.missed)
+	findings := svc.failover.Reach().Check(ctx, r.missed)
 	r.missed = usesOf(r.missed, findings)
 	return len(r.missed) > 0
 }

@@ -117,14 +117,13 @@ type view struct {
 }
 
 func (svc *Service) view() view {
-	self, others, hasMajority := svc.cluster.AddressView()
-	v := view{self: self, hasMajority: hasMajority}
-	v.isFlapping = svc.cluster.Readiness().Decision().State == readiness.Flapping
-	v.hasAddresses = len(svc.cluster.Config().Addresses) > 0 || svc.failover.BGP() != nil || isInDNS(self)
-	for _, n := range others {
+	now := svc.failover.View()
+	v := view{self: now.Self, hasMajority: now.HasMajority, isFlapping: now.Decision.State == readiness.Flapping}
+	v.hasAddresses = len(svc.cluster.Config().Addresses) > 0 || svc.failover.BGP() != nil || isInDNS(v.self)
+	for _, n := range now.Others {
 		if m, _ := svc.cluster.Member(n.ID); m.Alive {
 			isFlapping := n.NotReadyReason == capability.Flapping.Reason()
-			v.peers = append(v.peers, peer{Node: n, announces: m.HasBGPSession, hasMajority: hasMajority, isFlapping: isFlapping})
+			v.peers = append(v.peers, peer{Node: n, announces: m.HasBGPSession, hasMajority: v.hasMajority, isFlapping: isFlapping})
 			v.hasAddresses = v.hasAddresses || len(n.Claims) > 0 || m.HasBGPSession
 		}
 	}
@@ -132,8 +131,8 @@ func (svc *Service) view() view {
 	if meta.Refused { // it has given up its addresses for good
 		return v
 	}
-	for i, status := range svc.cluster.VIPStatus() {
-		v.addVirtualIP(&svc.cluster.Config().Addresses[i], status.HasGateway, others)
+	for i, status := range svc.failover.VIPStatus() {
+		v.addVirtualIP(&svc.cluster.Config().Addresses[i], status.HasGateway, now.Others)
 	}
 	if v.isFlapping { // other nodes rely on it only for virtual IPs
 		return v
@@ -141,8 +140,8 @@ func (svc *Service) view() view {
 	if announces := svc.failover.BGP().Announces(); announces || meta.HasBGPSession {
 		v.addresses = append(v.addresses, address{kind: byBGP, isHere: announces})
 	}
-	if isInDNS(self) {
-		v.addresses = append(v.addresses, address{kind: byDNS, isHere: self.Ready})
+	if isInDNS(v.self) {
+		v.addresses = append(v.addresses, address{kind: byDNS, isHere: v.self.Ready})
 	}
 	return v
 }

@@ -8,8 +8,6 @@
 //	grant.go      the agreement that leaves a fit node in service
 //	progress.go   the addresses that have not moved yet
 //	report.go     the holder and the possible successors of each address
-//
-// connections.go declares the operations of package node/failover/steering, which the command line cannot import.
 package handover
 
 import (
@@ -24,11 +22,9 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover"
 	"github.com/weir-lb/weir/node/failover/reach"
 	"github.com/weir-lb/weir/node/failover/readiness"
-	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // The operations of this feature.
@@ -76,20 +72,21 @@ type Readiness struct {
 
 // clusterAPI is the part of cluster.Cluster that the feature uses.
 type clusterAPI interface {
-	AddressView() (self vip.Node, others []vip.Node, hasMajority bool)
 	Config() *config.Cluster
 	Context() context.Context
 	Go(name string, run func())
 	Member(id string) (gossip.Member, bool)
-	Readiness() *readiness.Owner
 	SelfGossipMeta() gossip.NodeMeta
-	StandBack()
-	VIPStatus() []cluster.VIPStatus
 }
 
-// syncerAPI is the part of statesync.Syncer that the feature uses.
-type syncerAPI interface {
+// failoverAPI is the part of failover.Service that the feature uses.
+type failoverAPI interface {
+	BGP() *failover.BGPStatus
 	Reach() *reach.Tracker
+	Readiness() *readiness.Owner
+	StandBack()
+	VIPStatus() (list []failover.VIPStatus)
+	View() failover.View
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.
@@ -103,9 +100,8 @@ type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
 	cluster  clusterAPI
-	syncer   syncerAPI
 	balancer balancerAPI
-	failover *failover.Service
+	failover failoverAPI
 	drain    func(user string) error
 
 	startMu    task.SlowMutex                   // held by the request that sets isAsking
@@ -117,15 +113,14 @@ type Service struct {
 // Options holds the dependencies of a Service.
 type Options struct {
 	Cluster  clusterAPI
-	Syncer   syncerAPI
 	Balancer balancerAPI
-	Failover *failover.Service
+	Failover failoverAPI
 	Drain    func(user string) error
 }
 
 // New returns the Service of a node whose cluster is not open yet. The node must no longer be ready when drain has succeeded.
 func New(env *admin.Env, o Options) *Service {
-	svc := &Service{env: env, cluster: o.Cluster, syncer: o.Syncer, balancer: o.Balancer, failover: o.Failover, drain: o.Drain}
+	svc := &Service{env: env, cluster: o.Cluster, balancer: o.Balancer, failover: o.Failover, drain: o.Drain}
 	env.Cluster.HandleJSON(rpcOffer, svc.handleOffer)
 	return svc
 }
@@ -142,7 +137,7 @@ func (svc *Service) Routes() []admin.Route {
 }
 
 func (svc *Service) handleReadiness(*admin.Request, admin.None) (Readiness, error) {
-	d := svc.cluster.Readiness().Decision()
+	d := svc.failover.Readiness().Decision()
 	return Readiness{Ready: d.IsReady(), Reason: d.Reason, ReturnsAt: d.ReturnsAt}, nil
 }
 

@@ -1,13 +1,9 @@
 package localcheck
 
-import (
-	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/failover/readiness"
-)
+import "github.com/weir-lb/weir/node/failover/readiness"
 
-// clusterAPI is the part of cluster.Cluster that the feature uses.
-type clusterAPI interface {
-	Config() *config.Cluster
+// failoverAPI is the part of failover.Service that the feature uses.
+type failoverAPI interface {
 	Readiness() *readiness.Owner
-	RefreshReadiness()
+	Refresh()
 }

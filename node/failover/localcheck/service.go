@@ -23,7 +23,7 @@ import (
 type Service struct {
 	admin.BaseFeature
 	env           *admin.Env
-	cluster       clusterAPI
+	failover      failoverAPI
 	configChanged chan struct{}
 	localConfig   atomic.Pointer[config.Config]
 
@@ -36,8 +36,8 @@ type Service struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. isUpgrade means that the process takes over from another.
-func New(env *admin.Env, cluster clusterAPI, isUpgrade bool) *Service {
-	return &Service{env: env, cluster: cluster, configChanged: make(chan struct{}, 1), isStarting: !isUpgrade}
+func New(env *admin.Env, failover failoverAPI, isUpgrade bool) *Service {
+	return &Service{env: env, failover: failover, configChanged: make(chan struct{}, 1), isStarting: !isUpgrade}
 }
 
 // ConfigChanged implements admin.ConfigListener. The first call precedes the opening of the ports.
@@ -106,16 +106,16 @@ func (svc *Service) report() {
 	svc.reportMu.Lock()
 	defer svc.reportMu.Unlock()
 	facts := svc.facts()
-	if facts == svc.reported || svc.cluster.Config() == nil {
+	if facts == svc.reported || svc.env.Cluster.Config() == nil {
 		return
 	}
-	owner := svc.cluster.Readiness()
+	owner := svc.failover.Readiness()
 	if svc.reported.IsAwaited && facts.Failure != "" { // the node must have compared itself with the others before its start ends
 		owner.Update(func(f *readiness.Facts) {
 			f.LocalCheck = facts
 			f.LocalCheck.IsAwaited = true
 		})
-		svc.cluster.RefreshReadiness()
+		svc.failover.Refresh()
 	}
 	owner.Update(func(f *readiness.Facts) { f.LocalCheck = facts })
 	svc.reported = facts

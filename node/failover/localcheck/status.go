@@ -34,7 +34,7 @@ func (svc *Service) Problems() (list []admin.Problem) {
 		}
 		node := svc.env.SelfName()
 		text := c.String() + " fails"
-		if svc.cluster.Config() != nil {
+		if svc.env.Cluster.Config() != nil {
 			text = fmt.Sprintf("%s on node %s", text, node)
 		}
 		list = append(list, problemKinds.New(kindFailing, node, text, c.Cause, c.name))

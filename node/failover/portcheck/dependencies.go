@@ -1,12 +1,8 @@
 package portcheck
 
-import (
-	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/failover/vip"
-)
+import "github.com/weir-lb/weir/node/failover/vip"
 
-// clusterAPI is the part of cluster.Cluster that the feature uses.
-type clusterAPI interface {
-	Config() *config.Cluster
-	AddressView() (self vip.Node, others []vip.Node, hasMajority bool)
+// failoverAPI is the part of failover.Service that the feature uses.
+type failoverAPI interface {
+	Nodes() (self vip.Node, others []vip.Node)
 }

@@ -37,7 +37,7 @@ type holderResponse struct {
 }
 
 func (s *Service) answerAsHolder(r holderRequest) holderResponse {
-	self, _, _ := s.cluster.AddressView()
+	self, _ := s.failover.Nodes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return holderResponse{

@@ -42,7 +42,7 @@ const (
 type Service struct {
 	admin.BaseFeature
 	env         *admin.Env
-	cluster     clusterAPI
+	failover    failoverAPI
 	holderQuery *admin.Query[holderRequest, holderResponse]
 
 	mu      sync.Mutex
@@ -70,8 +70,8 @@ type history struct {
 func (h *history) usedToBeReached() bool { return time.Since(h.reachedAt) < memoryPeriod }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env, cluster clusterAPI) *Service {
-	s := &Service{env: env, cluster: cluster, targets: map[target]*history{}}
+func New(env *admin.Env, failover failoverAPI) *Service {
+	s := &Service{env: env, failover: failover, targets: map[target]*history{}}
 	s.holderQuery = admin.NewQuery(env, "virtual-ip-port", s.answerAsHolder)
 	return s
 }
@@ -89,7 +89,7 @@ func (s *Service) ConfigChanged(cfg *config.Config) {
 
 // Controllers implements admin.Feature.
 func (s *Service) Controllers() []admin.Controller {
-	if s.cluster.Config() == nil {
+	if s.env.Cluster.Config() == nil {
 		return nil
 	}
 	return []admin.Controller{{Name: controllerName, Run: s.run, PrimaryOnly: true}}

@@ -18,7 +18,7 @@ const (
 
 // addresses returns the virtual IPs that move by ARP or NDP. Every node has a cloud address itself, and would answer its own probes.
 func (s *Service) addresses() (list []netip.Addr) {
-	if conf := s.cluster.Config(); conf != nil {
+	if conf := s.env.Cluster.Config(); conf != nil {
 		for i := range conf.Addresses {
 			if v := &conf.Addresses[i]; !v.Cloud {
 				list = append(list, v.Addr())
@@ -88,7 +88,7 @@ func serves(n *vip.Node, addr netip.Addr) bool {
 
 // currentTargets returns what this node has to probe, with the names of the holders.
 func (s *Service) currentTargets() map[target]string {
-	self, others, _ := s.cluster.AddressView()
+	self, others := s.failover.Nodes()
 	targets := map[target]string{}
 	s.mu.Lock()
 	defer s.mu.Unlock()

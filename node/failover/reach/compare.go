@@ -102,9 +102,9 @@ func (t *Tracker) judgeFailure(s *state, isReachedElsewhere bool) {
 // settleTime returns how long another node must have reached an upstream before a failure counts as this node's own.
 func (t *Tracker) settleTime(s *state) time.Duration {
 	if s.result.outcome == probeUnhealthy {
-		return max(t.cluster.GiveUpTrafficDelay(), healthCheckSkew)
+		return max(t.failover.GiveUpTrafficDelay(), healthCheckSkew)
 	}
-	return t.cluster.GiveUpTrafficDelay()
+	return t.failover.GiveUpTrafficDelay()
 }
 
 func (t *Tracker) differenceFrom(id string, record reachRecord) readiness.Difference {
@@ -132,7 +132,7 @@ func (t *Tracker) loss() readiness.Loss {
 	if len(failed) == 0 {
 		return readiness.Loss{IsKnown: t.sweep.answersRival() && !t.sweep.hasUnexplainedFailure}
 	}
-	hasUnreachableRival := t.cluster.MayHaveUnreachableRival()
+	hasUnreachableRival := t.failover.MayHaveUnreachableRival()
 	loss := readiness.Loss{IsKnown: t.sweep.answersRival() && !t.sweep.hasUnexplainedFailure}
 	var lost, all float64
 	for _, s := range failed {

@@ -17,7 +17,7 @@ type entryState struct {
 
 // followEntry returns readiness.ServiceFacts.IsUntested.
 func (t *Tracker) followEntry() (isUntested bool) {
-	facts := t.cluster.Readiness().Facts()
+	facts := t.failover.Readiness().Facts()
 	switch {
 	case !facts.PortsListen: // it may not know the other nodes yet
 		t.entry = entryState{}

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
-	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -68,7 +67,7 @@ func peersByHealth(u *upstream.Upstream) (usable, unhealthy []*upstream.Peer) {
 // probeUpstream connects to the servers of an upstream until one accepts. It does not need t.mu.
 func (t *Tracker) probeUpstream(ctx context.Context, u *upstream.Upstream, previous probeResult) probeResult {
 	b := t.balancer
-	if source, _ := b.ProbeSource(u.Key()); t.cluster.Config().IsVirtualIP(source) && !slices.Contains(t.cluster.HeldVIPs(), source.String()) {
+	if source, _ := b.ProbeSource(u.Key()); t.cluster.Config().IsVirtualIP(source) && !slices.Contains(t.failover.HeldVIPs(), source.String()) {
 		cause := fmt.Sprintf(`"proxy_bind" needs virtual IP %s`, source)
 		return probeResult{outcome: probeUnknown, cause: cause, needsAddress: true, startedAt: time.Now()}
 	}
@@ -117,7 +116,7 @@ func samplePeers(peers []*upstream.Peer) []*upstream.Peer {
 }
 
 // connectToAny returns nil if one of the peers accepts a connection, and otherwise the error of the first one.
-func connectToAny(ctx context.Context, b *lb.Balancer, peers []*upstream.Peer) error {
+func connectToAny(ctx context.Context, b Balancer, peers []*upstream.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	errs := make([]error, len(peers))

@@ -35,7 +35,7 @@ func (t *Tracker) sharedProbeInterval() time.Duration {
 
 // intervalOf returns the time between the probes of an upstream, or 0 if it needs none now.
 func (t *Tracker) intervalOf(s *state) time.Duration {
-	confirmedAt := latest(s.askedAt, s.changedAt).Add(t.cluster.GiveUpTrafficDelay() + confirmationMargin)
+	confirmedAt := latest(s.askedAt, s.changedAt).Add(t.failover.GiveUpTrafficDelay() + confirmationMargin)
 	isConfirmed := s.result.outcome == probeReached && s.result.startedAt.After(confirmedAt)
 	switch {
 	case s.isSuspected() && !s.reachedElsewhereSince.IsZero():
@@ -93,7 +93,7 @@ func (t *Tracker) finishProbe(ctx context.Context, u *upstream.Upstream, s *stat
 	if connects && s.result.outcome == probeUnreachable && s.recoveringSince.IsZero() {
 		t.balancer.RecheckHealth(s.key)
 	}
-	isWithdrawn := t.cluster.Readiness().Decision().Withdrawn
+	isWithdrawn := t.failover.Readiness().Decision().Withdrawn
 	wasOwnFault := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || isWithdrawn || t.wasYielded())
 	if r.outcome == probeUnreachable && wasOwnFault {
 		u.SuspendSharedLoad()
@@ -115,7 +115,7 @@ func (t *Tracker) finishProbe(ctx context.Context, u *upstream.Upstream, s *stat
 
 // wasYielded reports whether this node has lost an upstream that counts while it could not compare itself by gossip, and holds no address.
 func (t *Tracker) wasYielded() bool {
-	return t.cluster.Readiness().Decision().Loss.Yields && len(t.cluster.HeldVIPs()) == 0
+	return t.failover.Readiness().Decision().Loss.Yields && len(t.failover.HeldVIPs()) == 0
 }
 
 func (t *Tracker) noteResult(key config.UpstreamKey, r probeResult) {
@@ -149,7 +149,7 @@ func (t *Tracker) needsSweep(s *state) bool { return s.changedAt.Sub(t.sweep.end
 // sweepIfNeeded starts a sweep if traffic may move to or from this node.
 func (t *Tracker) sweepIfNeeded(ctx context.Context) {
 	sweep := &t.sweep
-	isForRival := t.cluster.Readiness().Facts().Addresses.RivalYields
+	isForRival := t.failover.Readiness().Facts().Addresses.RivalYields
 	isForHandoff := (t.returnsSoon() || t.isOtherNodeImpaired()) && !t.mayNeedHook()
 	if (isForRival && !sweep.isForRival) || (isForHandoff && !sweep.isForHandoff) {
 		sweep.wantedAt = time.Now()
@@ -159,7 +159,7 @@ func (t *Tracker) sweepIfNeeded(ctx context.Context) {
 	isNeeded := sweep.startedAt.Before(sweep.wantedAt) || sweep.startedAt.Before(t.entry.beganAt)
 	for _, s := range t.states {
 		mayTake := s.isAsked() && s.result.outcome == probeReached
-		mayLeave := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || t.cluster.MayHaveUnreachableRival())
+		mayLeave := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || t.failover.MayHaveUnreachableRival())
 		isStale := t.needsSweep(s) || (mayLeave && sweep.startedAt.Before(s.changedAt) && !s.isMissed() && s.isRequested())
 		isNeeded = isNeeded || ((mayTake || mayLeave) && isStale)
 	}
@@ -170,14 +170,14 @@ func (t *Tracker) sweepIfNeeded(ctx context.Context) {
 
 // returnsSoon reports whether this node's wait after a failure is about to end.
 func (t *Tracker) returnsSoon() bool {
-	at := t.cluster.Readiness().Decision().ReturnsAt
+	at := t.failover.Readiness().Decision().ReturnsAt
 	return !at.IsZero() && time.Until(at) < returnSweepLead
 }
 
 // mayNeedHook reports whether an upstream may work only after the hook of an address has run, so that a failure would prove nothing.
 func (t *Tracker) mayNeedHook() bool {
 	return slices.ContainsFunc(t.cluster.Config().Addresses, func(v config.VirtualIP) bool {
-		return v.Run != "" && !v.Cloud && !slices.Contains(t.cluster.HeldVIPs(), v.Addr().String())
+		return v.Run != "" && !v.Cloud && !slices.Contains(t.failover.HeldVIPs(), v.Addr().String())
 	})
 }
 

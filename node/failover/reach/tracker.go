@@ -11,10 +11,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/durable"
-	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
@@ -88,8 +86,9 @@ func (s *state) setResult(r probeResult) {
 
 // Tracker follows which upstreams this node and the others reach. It is safe for concurrent use.
 type Tracker struct {
-	balancer *lb.Balancer
-	cluster  *cluster.Cluster
+	balancer Balancer
+	cluster  Cluster
+	failover failoverAPI
 	file     *durable.File[reachedFile] // nil on a standalone node
 
 	checkMu sync.Mutex
@@ -118,10 +117,11 @@ type Tracker struct {
 }
 
 // NewTracker returns a Tracker for a cluster that is not open yet.
-func NewTracker(b *lb.Balancer, c *cluster.Cluster) *Tracker {
+func NewTracker(b Balancer, c Cluster, f failoverAPI) *Tracker {
 	t := &Tracker{
 		balancer: b,
 		cluster:  c,
+		failover: f,
 		checked:  map[config.UpstreamKey]probeResult{},
 		states:   map[config.UpstreamKey]*state{},
 		own:      ownUsage{requests: map[config.UpstreamKey]usage{}, open: map[config.UpstreamKey]int{}},

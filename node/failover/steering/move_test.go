@@ -31,8 +31,8 @@ const (
 // moveSite is the surroundings of a holder: its kernel, its balancer and its successor.
 type moveSite struct {
 	netif.Steerer
-	clusterAPI
-	balancerAPI
+	Cluster
+	Balancer
 
 	successorDelay time.Duration // until the successor has its plan and responds
 	probeDuration  time.Duration // as on a busy holder
@@ -44,9 +44,8 @@ type moveSite struct {
 	probedAt time.Time   // when the last probe that returns was sent
 }
 
-func (m *moveSite) AddressView() (vip.Node, []vip.Node, bool) {
-	return vip.Node{ID: "holder"}, nil, true
-}
+func (m *moveSite) Nodes() (vip.Node, []vip.Node) { return vip.Node{ID: "holder"}, nil }
+
 func (m *moveSite) Readiness() *readiness.Owner { return m.owner }
 
 func (m *moveSite) Members() []gossip.Member {
@@ -109,6 +108,7 @@ func (m *moveSite) newService() *Service {
 		env:       &admin.Env{},
 		cluster:   m,
 		balancer:  m,
+		failover:  m,
 		kernel:    kernelWithoutRoutes{},
 		addresses: []*address{{addr: netip.MustParseAddr(movedIP)}},
 		peers:     map[string]*peer{},

@@ -149,7 +149,7 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 	if served.isRouted {
 		return served.servers[:min(len(served.servers), numRecipients)]
 	}
-	_, others, _ := s.cluster.AddressView()
+	_, others := s.failover.Nodes()
 	for range numRecipients {
 		next := vip.AssignVIPs(others)[addr]
 		if next == "" {

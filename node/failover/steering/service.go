@@ -28,17 +28,21 @@ import (
 // updateInterval is the time between two probes of a path, and the longest that a change of the cluster goes unnoticed.
 const updateInterval = 200 * time.Millisecond
 
-// clusterAPI is the part of cluster.Cluster that the feature uses.
-type clusterAPI interface {
-	AddressView() (self vip.Node, others []vip.Node, hasMajority bool)
+// Cluster is the part of cluster.Cluster that the feature uses.
+type Cluster interface {
 	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
 	HandleMembersOnly(method string, h func(ctx context.Context, body []byte) ([]byte, error))
 	Members() []gossip.Member
+}
+
+// failoverAPI is the part of failover.Service that the feature uses.
+type failoverAPI interface {
+	Nodes() (self vip.Node, others []vip.Node)
 	Readiness() *readiness.Owner
 }
 
-// balancerAPI is the part of lb.Balancer that the feature uses.
-type balancerAPI interface {
+// Balancer is the part of lb.Balancer that the feature uses.
+type Balancer interface {
 	Clients() iter.Seq[lb.Client]
 	CloseClients(matches func(lb.Client) bool)
 	CloseWebSockets(ctx context.Context, addrs []netip.Addr, period time.Duration)
@@ -63,8 +67,9 @@ type Options struct {
 type Service struct {
 	opts     Options
 	env      *admin.Env
-	cluster  clusterAPI
-	balancer balancerAPI
+	cluster  Cluster
+	balancer Balancer
+	failover failoverAPI
 	kernel   netif.Kernel
 	selfID   string
 
@@ -97,12 +102,13 @@ type heldAddrs struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet.
-func New(env *admin.Env, cluster clusterAPI, balancer balancerAPI, o Options) *Service {
+func New(env *admin.Env, cluster Cluster, balancer Balancer, failover failoverAPI, o Options) *Service {
 	s := &Service{
 		opts:      o,
 		env:       env,
 		cluster:   cluster,
 		balancer:  balancer,
+		failover:  failover,
 		kernel:    vip.KernelOf(env.Host),
 		wake:      make(chan struct{}, 1),
 		addresses: addressesOf(o.Config),
@@ -183,7 +189,7 @@ func (s *Service) locked(f func()) {
 func (s *Service) begin(ctx context.Context) {
 	s.ctx = ctx
 	s.beganAt = time.Now()
-	self, _, _ := s.cluster.AddressView()
+	self, _ := s.failover.Nodes()
 	s.selfID = self.ID
 	for _, a := range s.addresses {
 		a.isInKernel = true
@@ -242,9 +248,9 @@ func (f *facts) isImpaired() bool {
 func (s *Service) observe() facts {
 	return facts{
 		held:     s.held.Load(),
-		decision: s.cluster.Readiness().Decision(),
+		decision: s.failover.Readiness().Decision(),
 		self: sync.OnceValue(func() vip.Node {
-			self, _, _ := s.cluster.AddressView()
+			self, _ := s.failover.Nodes()
 			return self
 		}),
 		listeners: sync.OnceValue(s.balancer.Listeners),

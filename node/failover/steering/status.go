@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/failover/handover"
 )
 
 // KindNotDistributed is the kind of the feature's problems.
@@ -27,7 +26,7 @@ const missesUntilProblem = int(10 * time.Second / updateInterval)
 
 // snapshot is the result of an update, for those who must not wait for the next.
 type snapshot struct {
-	status   handover.Connections
+	status   Connections
 	problems []admin.Problem
 	served   map[netip.Addr]*servedAddr // the addresses of which this node has connections
 }
@@ -42,7 +41,7 @@ func (s *Service) takeSnapshot() {
 	next.status.Stopping = s.isStopping
 	next.status.Deadline = s.limit.EndsAt
 	for _, a := range s.addresses {
-		status := handover.AddressConnections{Address: a.addr.String(), Servers: s.serverNames(a), CloseReason: a.closeReason}
+		status := AddressConnections{Address: a.addr.String(), Servers: s.serverNames(a), CloseReason: a.closeReason}
 		if a.kept != nil {
 			status.Keeps = true
 			status.RemainingConnections = a.kept.connections
@@ -121,14 +120,14 @@ func (s *Service) Problems() []admin.Problem { return s.snapshot.Load().problems
 
 // Metrics implements admin.MetricSource.
 func (s *Service) Metrics() []admin.Metric {
-	addresses := func() []handover.AddressConnections { return s.snapshot.Load().status.Addresses }
+	addresses := func() []AddressConnections { return s.snapshot.Load().status.Addresses }
 	return []admin.Metric{
 		{
 			Name:   "weir_address_remaining_connections",
 			Help:   "Connections that this node still serves after an address or its share has moved.",
 			Type:   admin.Gauge,
 			Labels: []string{"address"},
-			Collect: admin.CollectEach(addresses, func(out admin.Samples, a handover.AddressConnections) {
+			Collect: admin.CollectEach(addresses, func(out admin.Samples, a AddressConnections) {
 				out.Add(uint64(a.RemainingConnections), a.Address)
 			}),
 		},
@@ -137,7 +136,7 @@ func (s *Service) Metrics() []admin.Metric {
 			Help:   "Nodes that get new connections of an address with \"distribute\", as this node sees them.",
 			Type:   admin.Gauge,
 			Labels: []string{"address"},
-			Collect: admin.CollectEach(addresses, func(out admin.Samples, a handover.AddressConnections) {
+			Collect: admin.CollectEach(addresses, func(out admin.Samples, a AddressConnections) {
 				if len(a.Servers) > 0 {
 					out.Add(uint64(len(a.Servers)), a.Address)
 				}
@@ -148,16 +147,16 @@ func (s *Service) Metrics() []admin.Metric {
 
 // Routes implements admin.Feature.
 func (s *Service) Routes() []admin.Route {
-	describe := func(a *admin.Action, _ admin.Params, _ handover.KeepLimit) { a.Target = s.env.SelfName() }
+	describe := func(a *admin.Action, _ admin.Params, _ KeepLimit) { a.Target = s.env.SelfName() }
 	return []admin.Route{
-		handover.ConnectionsEndpoint.Handle(func(*admin.Request, admin.None) (handover.Connections, error) {
+		ConnectionsEndpoint.Handle(func(*admin.Request, admin.None) (Connections, error) {
 			return s.snapshot.Load().status, nil
 		}),
-		handover.KeepLimitEndpoint.HandleDescribed(describe, s.handleKeepLimit),
+		KeepLimitEndpoint.HandleDescribed(describe, s.handleKeepLimit),
 	}
 }
 
-func (s *Service) handleKeepLimit(_ *admin.Request, body handover.KeepLimit) (admin.None, error) {
+func (s *Service) handleKeepLimit(_ *admin.Request, body KeepLimit) (admin.None, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	limit := limitFromNow(time.Duration(body.Seconds * float64(time.Second)))

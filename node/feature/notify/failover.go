@@ -66,7 +66,7 @@ func (s *Service) watchFailovers(ctx context.Context) {
 	for tick.Await(ctx, s.scaled(failoverPollInterval)) {
 		var claimants []vip.Node
 		if len(s.cluster.Config().Addresses) > 0 {
-			self, others, _ := s.cluster.AddressView()
+			self, others := s.failover.Nodes()
 			claimants = append(others, self)
 		}
 		s.failovers.update(time.Now(), s.env.AllNodes(), claimants)

@@ -53,9 +53,13 @@ var problemKinds = admin.ProblemKinds{
 
 // clusterAPI is the part of cluster.Cluster that the feature uses.
 type clusterAPI interface {
-	AddressView() (self vip.Node, others []vip.Node, hasMajority bool)
 	Config() *config.Cluster
 	NumAliveNodes() int
+}
+
+// failoverAPI is the part of failover.Service that the feature uses.
+type failoverAPI interface {
+	Nodes() (self vip.Node, others []vip.Node)
 }
 
 // Service implements the feature. It is safe for concurrent use.
@@ -63,6 +67,7 @@ type Service struct {
 	admin.BaseFeature
 	env           *admin.Env
 	cluster       clusterAPI
+	failover      failoverAPI
 	collectHealth func(context.Context) monitor.Health
 	health        memo.Value[monitor.Health] // shared by the channels
 	query         *admin.Query[stateRequest, senderState]
@@ -81,10 +86,11 @@ type savedLedgers struct {
 }
 
 // New returns the Service of a node whose cluster is not open yet. collectHealth returns the health summary.
-func New(env *admin.Env, cluster clusterAPI, collectHealth func(context.Context) monitor.Health) *Service {
+func New(env *admin.Env, cluster clusterAPI, failover failoverAPI, collectHealth func(context.Context) monitor.Health) *Service {
 	s := &Service{
 		env:           env,
 		cluster:       cluster,
+		failover:      failover,
 		collectHealth: collectHealth,
 		file:          durable.NewFile[savedLedgers](env.Files, "notifications.json", 1),
 		reconfigured:  make(chan struct{}, 1),

@@ -30,8 +30,8 @@ type clusterAPI interface {
 	Store() *store.Store
 }
 
-// syncerAPI is the part of statesync.Syncer that the feature uses.
-type syncerAPI interface {
+// failoverAPI is the part of failover.Service that the feature uses.
+type failoverAPI interface {
 	UnreachableUpstreams() map[config.UpstreamKey]string
 	DisregardedUpstreams() map[config.UpstreamKey]string
 }

@@ -99,8 +99,8 @@ func (svc *Service) ExplainOutdatedAddresses(list []admin.Problem) {
 // checkAddresses finds the outdated addresses. It returns a notice for each one that explains neither a problem in known nor an
 // unreachable upstream.
 func (svc *Service) checkAddresses(known []admin.Problem) []admin.Problem {
-	unreachable := svc.syncer.UnreachableUpstreams()
-	maps.Copy(unreachable, svc.syncer.DisregardedUpstreams())
+	unreachable := svc.failover.UnreachableUpstreams()
+	maps.Copy(unreachable, svc.failover.DisregardedUpstreams())
 	w := &svc.addresses
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -37,9 +37,9 @@ type Service struct {
 	env           *admin.Env
 	writer        writerAPI
 	cluster       clusterAPI
-	syncer        syncerAPI
 	pools         poolsAPI
 	balancer      balancerAPI
+	failover      failoverAPI
 	rolls         rollTracker
 	usageQuery    *admin.Query[usageRequest, nodeUsage]
 	etags         etagCache
@@ -56,15 +56,15 @@ type Service struct {
 // Options holds the dependencies of a Service.
 type Options struct {
 	Cluster  clusterAPI
-	Syncer   syncerAPI
 	Pools    poolsAPI
 	Balancer balancerAPI
+	Failover failoverAPI
 	Writer   writerAPI
 }
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env, o Options) *Service {
-	svc := &Service{env: env, writer: o.Writer, cluster: o.Cluster, syncer: o.Syncer, pools: o.Pools, balancer: o.Balancer}
+	svc := &Service{env: env, writer: o.Writer, cluster: o.Cluster, pools: o.Pools, balancer: o.Balancer, failover: o.Failover}
 	svc.store = o.Cluster.Store()
 	svc.listedQuery = admin.NewQuery(env, "listed-addresses", svc.localListed)
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)

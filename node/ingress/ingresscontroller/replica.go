@@ -48,12 +48,10 @@ type Replica struct {
 }
 
 // NewReplica returns the Replica of a controller whose cluster is not open yet. quit shuts the node down gracefully.
-func NewReplica(c *Controller, nodes replicaCluster, quit func()) *Replica {
+func NewReplica(c *Controller, nodes replicaCluster, onFirstRoutes, quit func()) *Replica {
 	r := &Replica{controller: c, opts: &c.opts, cluster: nodes, quit: quit}
 	nodes.SetReplica(r)
-	if owner, ok := nodes.(interface{ RefreshReadiness() }); ok {
-		c.onFirstRoutes.Store(new(owner.RefreshReadiness))
-	}
+	c.onFirstRoutes.Store(&onFirstRoutes)
 	nodes.Handle(rpcReplicaStatus, r.handleStatus)
 	return r
 }

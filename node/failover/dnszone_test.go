@@ -1,4 +1,4 @@
-package cluster
+package failover
 
 import (
 	"io"
@@ -8,14 +8,15 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/admin"
 )
 
 // A connection that the DNS server has closed stays in TIME_WAIT for a minute. It must not keep the node from restarting.
 func TestDNSServerListensAgainAfterTCPQuery(t *testing.T) {
-	c := &Cluster{opts: Options{BindDNSSocket: listen.Bind}, startupResources: &StartupResources{}}
+	s := &Service{env: &admin.Env{}, opts: Options{BindDNSSocket: listen.Bind}}
 	addr := netip.MustParseAddrPort(loopback.ReserveSubnet(t) + "1:5353")
 	for range 2 {
-		ln, err := c.listenDNSTCP(addr)
+		ln, err := s.listenDNSTCP(addr)
 		if err != nil {
 			t.Fatal(err)
 		}
