@@ -23,6 +23,11 @@ var forbiddenDependencies = []struct {
 		forbidden: []string{"node/cluster", "node/statesync", "node/failover/..."},
 		reason:    "discovery declares what it needs of the node in its dependencies.go",
 	},
+	{
+		packages:  []string{"node/cluster", "node/statesync/..."},
+		forbidden: []string{"node/failover/..."},
+		reason:    "failover owns its state, and reaches the cluster through interfaces",
+	},
 }
 
 // importGraph holds the packages of the repository that each package imports, without those of its tests.

@@ -9,7 +9,6 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/failover/readiness"
-	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // This file reports the facts of the cluster and the process to package readiness, and publishes its decision.
@@ -115,7 +114,7 @@ func (s *Service) clusterFacts() readiness.ClusterFacts {
 		IsWitness:       s.cluster.IsWitness(),
 		Rejected:        isRejected && s.replica == nil,
 		AwaitsAdmission: s.cluster.AwaitsAdmission(),
-		Self:            s.readinessNode(s.cluster.SelfCapabilities(), new(s.cluster.SelfGossipMeta()), func(vip.VIPClaim) bool { return true }),
+		Self:            s.nodeOf(s.self(), s.cluster.SelfCapabilities()),
 	}
 	if s.replica != nil {
 		facts.LacksRoutes = !s.replica.HasRoutes()
@@ -136,8 +135,7 @@ func (s *Service) clusterFacts() readiness.ClusterFacts {
 		if m.ID == string(s.cluster.SelfID()) || !m.Alive {
 			continue
 		}
-		other := s.readinessNode(s.cluster.MemberCapabilities(m), &m.NodeMeta, func(claim vip.VIPClaim) bool { return !claim.IsLastResort() })
-		other.ID = m.ID
+		other := s.nodeOf(&m, s.cluster.MemberCapabilities(m))
 		other.IsUnproven = isUnproven(m, s.cluster.PortsOpenedAt(), followTimeout)
 		facts.Others = append(facts.Others, other)
 	}
@@ -148,20 +146,6 @@ func (s *Service) clusterFacts() readiness.ClusterFacts {
 func (s *Service) comparesItself() bool {
 	d := s.readiness.Decision()
 	return d.Withdrawn || d.Problem != ""
-}
-
-// readinessNode describes a node, with the virtual IPs whose claim counts.
-func (s *Service) readinessNode(has capability.Set, m *gossip.NodeMeta, counts func(vip.VIPClaim) bool) readiness.Node {
-	if s.replica != nil { // it serves without being a member, which takes a quorum
-		has |= capability.Member
-	}
-	n := readiness.Node{Capabilities: has, Faults: capability.Faults(m.Faults), HasBGPSession: m.HasBGPSession}
-	for _, claim := range vip.DecodeClaims(m.Addresses) {
-		if !claim.IsNodeOwnAddr && counts(claim) {
-			n.Addresses = append(n.Addresses, claim.Addr)
-		}
-	}
-	return n
 }
 
 // isUnproven reports whether a member may claim to follow the log only because it has just started. A node learns of all members

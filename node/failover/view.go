@@ -4,6 +4,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
 )
@@ -15,8 +16,8 @@ type View struct {
 	FailingCheck string
 	IsOutranked  bool
 
-	Self        vip.Node
-	Others      []vip.Node // as from Nodes
+	Self        placement.Node
+	Others      []placement.Node // as from Nodes
 	HasMajority bool
 }
 
@@ -34,10 +35,12 @@ func (s *Service) View() View {
 }
 
 // Nodes returns this node and the others, alive or not, sorted by ID. It leaves out witnesses. This node must have a cluster block.
-func (s *Service) Nodes() (self vip.Node, others []vip.Node) { return splitSelf(s.clusterView().Nodes) }
+func (s *Service) Nodes() (self placement.Node, others []placement.Node) {
+	return splitSelf(s.clusterView().Nodes)
+}
 
 // splitSelf splits the nodes of clusterView.
-func splitSelf(nodes []vip.Node) (self vip.Node, others []vip.Node) {
+func splitSelf(nodes []placement.Node) (self placement.Node, others []placement.Node) {
 	last := len(nodes) - 1
 	return nodes[last], nodes[:last]
 }
@@ -56,36 +59,62 @@ func (s *Service) clusterView() vip.ClusterView {
 			continue
 		}
 		m.Restarting = m.Restarting || (!m.Alive && s.cluster.Departure(state.NodeID(m.ID)).Stopped)
-		v.Nodes = append(v.Nodes, vipNode(m.ID, &m.NodeMeta, m.Alive))
+		v.Nodes = append(v.Nodes, s.nodeOf(&m, s.cluster.MemberCapabilities(m)))
 	}
-	v.Nodes = append(v.Nodes, vipNode(self, new(s.cluster.SelfGossipMeta()), !s.cluster.HasLeftGossip()))
+	reported := s.readiness.Facts().Cluster.Self.Capabilities // asking the cluster may wait for locks, and the agent must renew its leases
+	v.Nodes = append(v.Nodes, s.nodeOf(s.self(), reported))
 	s.setConnectivity(&v, isAlone)
 	return v
 }
 
-func vipNode(id string, m *gossip.NodeMeta, alive bool) vip.Node {
-	n := vip.Node{ID: id, Name: m.Name, Alive: alive, Unreachable: !alive && !m.Restarting, Claims: vip.DecodeClaims(m.Addresses)}
-	switch {
-	case !alive && m.Restarting:
-		n.NotReadyReason = "has stopped"
-	case !alive:
-		n.NotReadyReason = "is unreachable"
-	case m.Draining:
-		n.NotReadyReason = "is draining"
-	case m.Refused:
-		n.NotReadyReason = "is rejected by the cluster"
-	case m.Restarting:
-		n.NotReadyReason = "is shutting down"
-	case !m.Ready && capability.Faults(m.Faults).Reason() != "":
-		n.NotReadyReason = capability.Faults(m.Faults).Reason()
-	case !m.Ready && m.Impairments != 0:
-		n.NotReadyReason = (capability.All &^ capability.Set(m.Impairments)).Lacks(capability.All)
-	case !m.Ready:
-		n.NotReadyReason = "is not ready"
-	default:
-		n.Ready = true
+// nodeOf describes a member that has the given capabilities.
+func (s *Service) nodeOf(m *gossip.Member, has capability.Set) placement.Node {
+	if s.replica != nil { // replicas serve without being members, which takes a quorum
+		has |= capability.Member
 	}
-	return n
+	reason := notReadyReason(m)
+	return placement.Node{
+		ID:             m.ID,
+		Name:           m.Name,
+		IsSelf:         m.ID == string(s.cluster.SelfID()),
+		Alive:          m.Alive,
+		Unreachable:    !m.Alive && !m.Restarting,
+		Ready:          reason == "",
+		NotReadyReason: reason,
+		IsFlapping:     reason == capability.Flapping.Reason(),
+		Capabilities:   has,
+		Faults:         capability.Faults(m.Faults),
+		Claims:         placement.DecodeClaims(m.Addresses),
+		HasBGPSession:  m.HasBGPSession,
+	}
+}
+
+// self returns this node as a member, with the metadata that it has published.
+func (s *Service) self() *gossip.Member {
+	return &gossip.Member{ID: string(s.cluster.SelfID()), Alive: !s.cluster.HasLeftGossip(), NodeMeta: s.cluster.SelfGossipMeta()}
+}
+
+// notReadyReason returns why a member takes no addresses, or "".
+func notReadyReason(m *gossip.Member) string {
+	switch {
+	case !m.Alive && m.Restarting:
+		return "has stopped"
+	case !m.Alive:
+		return "is unreachable"
+	case m.Draining:
+		return "is draining"
+	case m.Refused:
+		return "is rejected by the cluster"
+	case m.Restarting:
+		return "is shutting down"
+	case !m.Ready && capability.Faults(m.Faults).Reason() != "":
+		return capability.Faults(m.Faults).Reason()
+	case !m.Ready && m.Impairments != 0:
+		return (capability.All &^ capability.Set(m.Impairments)).Lacks(capability.All)
+	case !m.Ready:
+		return "is not ready"
+	}
+	return ""
 }
 
 // setConnectivity records in v whether this node reaches a majority of the voters. isAlone means that it sees no other node.

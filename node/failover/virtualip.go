@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/vip"
 )
 
@@ -20,11 +21,11 @@ func (s *Service) Prepare() (claims string, err error) {
 	conf := s.cluster.Config()
 	clients := conf.DNS.ClientFacingAddrs(conf.Listen.Addr())
 	if len(conf.Addresses) == 0 {
-		var list []vip.VIPClaim
+		var list []placement.Claim
 		for _, a := range clients {
-			list = append(list, vip.VIPClaim{Addr: a, IsNodeOwnAddr: true})
+			list = append(list, placement.Claim{Addr: a, IsNodeOwnAddr: true})
 		}
-		return vip.EncodeClaims(list), nil
+		return placement.EncodeClaims(list), nil
 	}
 	for _, warning := range GatewayWarnings(s.env.Host, conf) {
 		s.env.Log.Logf(errorlog.Warn, 0, "%s", warning)
@@ -94,7 +95,9 @@ func (s *Service) AwaitVIPRelease(cancel <-chan struct{}) {
 }
 
 // HeldVIPs returns the virtual IPs that this node holds.
-func (s *Service) HeldVIPs() []string { return vip.HeldVIPs(s.cluster.SelfGossipMeta().Addresses) }
+func (s *Service) HeldVIPs() []string {
+	return placement.HeldVIPs(s.cluster.SelfGossipMeta().Addresses)
+}
 
 // MayHaveUnreachableRival reports whether a node that gossip does not reach may want a virtual IP that moves by ARP or neighbor discovery.
 func (s *Service) MayHaveUnreachableRival() bool {
@@ -103,7 +106,7 @@ func (s *Service) MayHaveUnreachableRival() bool {
 	}
 	view := s.clusterView()
 	isCutOff := view.IsIsolated || view.Connectivity == vip.InMinority
-	return isCutOff || slices.ContainsFunc(view.Nodes, func(n vip.Node) bool { return n.Unreachable })
+	return isCutOff || slices.ContainsFunc(view.Nodes, func(n placement.Node) bool { return n.Unreachable })
 }
 
 // VIPStatus describes a virtual IP.
@@ -111,7 +114,7 @@ type VIPStatus struct {
 	vip.Status     // on this node
 	Address        string
 	HasHook        bool
-	Holders        []vip.Node
+	Holders        []placement.Node
 	HasGateway     bool
 	Warning        string // a risk in the setup, or ""
 	NoFailoverNode bool   // no other node could take over the virtual IP from this one
@@ -150,8 +153,8 @@ func (s *Service) VIPStatus() (list []VIPStatus) {
 }
 
 // holdersOf returns the live nodes that hold a virtual IP. Unconfirmed holders count only if there is no other.
-func holdersOf(addr netip.Addr, nodes []vip.Node) (confirmed []vip.Node) {
-	var unconfirmed []vip.Node
+func holdersOf(addr netip.Addr, nodes []placement.Node) (confirmed []placement.Node) {
+	var unconfirmed []placement.Node
 	for _, n := range nodes {
 		switch claim, _ := n.Claim(addr); {
 		case !n.Alive || !claim.Held:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/failover/reach"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 const (
@@ -28,7 +28,7 @@ func (svc *Service) handleStart(r *admin.Request, _ admin.None) (admin.None, err
 	defer svc.startMu.Unlock()
 	defer svc.isAsking.Store(false)
 	svc.warnings.Store(nil)
-	g := &grant{Service: svc, findings: map[string][]reach.Finding{}, askedToStandBack: map[string]bool{}}
+	g := &grant{Service: svc, findings: map[string][]placement.Finding{}, askedToStandBack: map[string]bool{}}
 	if svc.cluster.Config() != nil {
 		if err := g.await(r.Context()); err != nil {
 			return admin.None{}, err
@@ -44,9 +44,9 @@ func (svc *Service) handleStart(r *admin.Request, _ admin.None) (admin.None, err
 // grant is one attempt to get the consent of the other nodes to a drain.
 type grant struct {
 	*Service
-	uses             []reach.Use                // of the latest check
-	findings         map[string][]reach.Finding // by the ID of each node that was checked, without the failures that this one shares
-	askedToStandBack map[string]bool            // by node ID
+	uses             []placement.Use                // of the latest check
+	findings         map[string][]placement.Finding // by the ID of each node that was checked, without the failures that this one shares
+	askedToStandBack map[string]bool                // by node ID
 	caveats          []string
 }
 
@@ -70,11 +70,11 @@ func (g *grant) await(ctx context.Context) error {
 		if i := slices.IndexFunc(v.addresses, v.needsMajority); i >= 0 {
 			return g.refusal(v.addresses[i], reasonNoMajority, adviceAddNode)
 		}
-		stays := func(a address, p peer) bool {
-			return a.canMoveTo(p) && !p.isSilent && !p.isAsking
+		stays := func(a placement.Address, p placement.Node) bool {
+			return a.CanMoveTo(p) && !p.IsSilent && !p.IsAsking
 		}
-		staysOrYields := func(a address, p peer) bool {
-			return a.canMoveTo(p) && !p.isSilent && (!p.isAsking || p.ID > v.self.ID)
+		staysOrYields := func(a placement.Address, p placement.Node) bool {
+			return a.CanMoveTo(p) && !p.IsSilent && (!p.IsAsking || p.ID > v.self.ID)
 		}
 		peers := g.survey(ctx, &v)
 		unconfirmed := v.findUnmatched(peers, stays)
@@ -86,12 +86,12 @@ func (g *grant) await(ctx context.Context) error {
 			}
 			continue
 		}
-		if a := v.findUnmatched(peers, address.canMoveTo); a != nil {
+		if a := v.findUnmatched(peers, placement.Address.CanMoveTo); a != nil {
 			return g.explainRefusal(&v, *a, peers)
 		}
 		g.isAsking.Store(v.findUnmatched(peers, staysOrYields) == nil)
 		if unconfirmed != nil && !tick.Sleep(ctx, grantRetryInterval) {
-			return g.refusal(*unconfirmed, "there is no confirmation from "+joinNames(peers, unconfirmed.canMoveTo), adviceAddNode)
+			return g.refusal(*unconfirmed, "there is no confirmation from "+joinNames(peers, unconfirmed.CanMoveTo), adviceAddNode)
 		}
 	}
 }
@@ -101,9 +101,9 @@ func (g *grant) checkWithoutAddresses(ctx context.Context, v *view) error {
 	if v.hasAddresses || !v.self.Ready || len(g.failover.Reach().InUse()) == 0 {
 		return nil
 	}
-	v.addresses = []address{{kind: byReadiness, isHere: true}}
+	v.addresses = []placement.Address{{Kind: placement.ByReadiness, IsHere: true}}
 	peers := g.survey(ctx, v)
-	if a := v.findUnmatched(peers, address.canMoveTo); a != nil && slices.ContainsFunc(peers, peer.isReady) {
+	if a := v.findUnmatched(peers, placement.Address.CanMoveTo); a != nil && slices.ContainsFunc(peers, placement.Node.IsReady) {
 		return g.explainRefusal(v, *a, peers)
 	}
 	g.caveats = v.caveats(peers)
@@ -111,41 +111,42 @@ func (g *grant) checkWithoutAddresses(ctx context.Context, v *view) error {
 }
 
 // survey returns the live nodes as they describe themselves. The possible successors of this node's clients probe the upstreams, once.
-func (g *grant) survey(ctx context.Context, v *view) []peer {
+func (g *grant) survey(ctx context.Context, v *view) []placement.Node {
 	peers := g.askAll(ctx, v.peers, offerRequest{ListsUses: true})
 	for i := range v.addresses {
 		a := &v.addresses[i]
 		// A standby may be about to get the clients of a holder that drains at the same time.
-		a.needsCheck = a.isHere || (a.isVirtualIP() && !slices.ContainsFunc(peers, func(p peer) bool { return a.isServedBy(p) && !p.isAsking }))
+		keepsIt := func(p placement.Node) bool { return a.IsServedBy(p) && !p.IsAsking }
+		a.NeedsCheck = a.IsHere || (a.IsVirtualIP() && !slices.ContainsFunc(peers, keepsIt))
 	}
-	unchecked := slices.DeleteFunc(slices.Clone(peers), func(p peer) bool {
+	unchecked := slices.DeleteFunc(slices.Clone(peers), func(p placement.Node) bool {
 		_, isChecked := g.findings[p.ID]
-		isCandidate := slices.ContainsFunc(v.addresses, func(a address) bool { return a.needsCheck && a.obstacle(p) == "" })
-		return isChecked || !isCandidate || p.isSilent
+		isCandidate := slices.ContainsFunc(v.addresses, func(a placement.Address) bool { return a.NeedsCheck && a.Obstacle(p) == "" })
+		return isChecked || !isCandidate || p.IsSilent
 	})
-	var checked []peer
+	var checked []placement.Node
 	if len(unchecked) > 0 {
 		g.uses = mergeUses(g.failover.Reach().InUse(), peers)
 		checked = g.check(ctx, unchecked)
 	}
 	for i := range peers {
-		if p, ok := findPeer(checked, peers[i].ID); ok {
+		if p, ok := placement.FindNode(checked, peers[i].ID); ok {
 			peers[i] = p
 		}
-		peers[i].findings = g.findings[peers[i].ID]
+		peers[i].Findings = g.findings[peers[i].ID]
 	}
 	return peers
 }
 
 // check makes peers probe g.uses, and records which failures this node does not share. It returns their new offers.
-func (g *grant) check(ctx context.Context, peers []peer) []peer {
+func (g *grant) check(ctx context.Context, peers []placement.Node) []placement.Node {
 	if len(g.uses) == 0 {
 		return nil
 	}
 	peers = g.askAll(ctx, peers, offerRequest{Check: g.uses, IsDrain: true})
-	var all, own []reach.Finding
+	var all, own []placement.Finding
 	for _, p := range peers {
-		all = append(all, p.findings...)
+		all = append(all, p.Findings...)
 	}
 	if len(all) > 0 {
 		own = g.failover.Reach().Check(ctx, usesOf(g.uses, all))
@@ -154,8 +155,8 @@ func (g *grant) check(ctx context.Context, peers []peer) []peer {
 		own = nil
 	}
 	for _, p := range peers {
-		if !p.isSilent {
-			g.findings[p.ID] = withoutSharedFailures(p.findings, own)
+		if !p.IsSilent {
+			g.findings[p.ID] = withoutSharedFailures(p.Findings, own)
 		}
 	}
 	return peers
@@ -163,28 +164,28 @@ func (g *grant) check(ctx context.Context, peers []peer) []peer {
 
 // steer keeps the virtual IPs from the nodes that have failed the check, if there is a better one. It reports whether gossip, by which
 // all nodes place the addresses, shows that.
-func (g *grant) steer(ctx context.Context, v *view, peers []peer) (isSettled bool, _ error) {
-	staying := slices.DeleteFunc(slices.Clone(peers), func(p peer) bool { return p.isAsking })
+func (g *grant) steer(ctx context.Context, v *view, peers []placement.Node) (isSettled bool, _ error) {
+	staying := slices.DeleteFunc(slices.Clone(peers), func(p placement.Node) bool { return p.IsAsking })
 	for _, a := range v.addresses {
-		if !a.isVirtualIP() || !a.needsCheck {
+		if !a.IsVirtualIP() || !a.NeedsCheck {
 			continue
 		}
-		pending := slices.DeleteFunc(a.worseSuccessors(peers, staying), func(p peer) bool {
-			inGossip, _ := findPeer(v.peers, p.ID)
-			claim, _ := inGossip.Claim(a.ip)
+		pending := slices.DeleteFunc(worseSuccessors(a, peers, staying), func(p placement.Node) bool {
+			inGossip, _ := placement.FindNode(v.peers, p.ID)
+			claim, _ := inGossip.Claim(a.IP)
 			return !p.Ready || (g.askedToStandBack[p.ID] && claim.Waiting)
 		})
 		if len(pending) > 0 {
 			g.askToStandBack(ctx, pending)
 			if !tick.Sleep(ctx, grantRetryInterval) {
-				return false, g.refusal(a, describePeers(pending, a.reasonOf)+", and may get the address", adviceRepair)
+				return false, g.refusal(a, describePeers(pending, a.ReasonOf)+", and may get the address", adviceRepair)
 			}
 			return false, nil
 		}
-		if next, exists := a.nextHolder(staying); exists && a.assess(next).fitness == missesUpstream { // the better nodes wait too
-			better := slices.DeleteFunc(staying, func(p peer) bool { return !a.canMoveTo(p) })
-			reason := next.name() + " would get it, but " + a.reasonOf(next)
-			reason = joinReasons(reason, describePeers(better, a.waitReason))
+		if next, exists := a.NextHolder(staying); exists && a.Assess(next).Fitness == placement.MissesUpstream { // the better nodes wait too
+			better := slices.DeleteFunc(staying, func(p placement.Node) bool { return !a.CanMoveTo(p) })
+			reason := next.DisplayName() + " would get it, but " + a.ReasonOf(next)
+			reason = joinReasons(reason, describePeers(better, a.WaitReason))
 			return false, g.refusal(a, reason, "wait or "+adviceRepair)
 		}
 	}
@@ -192,75 +193,73 @@ func (g *grant) steer(ctx context.Context, v *view, peers []peer) (isSettled boo
 }
 
 // worseSuccessors returns the peers that have failed the check, and are less fit than one that stays in service.
-func (a address) worseSuccessors(peers, staying []peer) []peer {
-	best := unable
+func worseSuccessors(a placement.Address, peers, staying []placement.Node) []placement.Node {
+	best := placement.Unable
 	for _, p := range staying {
-		if !p.isSilent {
-			best = max(best, a.assess(p).fitness)
+		if !p.IsSilent {
+			best = max(best, a.Assess(p).Fitness)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(peers), func(p peer) bool {
-		s := a.assess(p)
-		return !s.hasFailedCheck() || s.fitness >= best
+	return slices.DeleteFunc(slices.Clone(peers), func(p placement.Node) bool {
+		s := a.Assess(p)
+		return !s.HasFailedCheck() || s.Fitness >= best
 	})
 }
 
-func (g *grant) askToStandBack(ctx context.Context, peers []peer) {
-	peers = slices.DeleteFunc(slices.Clone(peers), func(p peer) bool { return g.askedToStandBack[p.ID] })
-	requestFor := func(p peer) offerRequest {
-		missed := slices.DeleteFunc(slices.Clone(p.findings), func(f reach.Finding) bool { return f.Verdict == reach.Minor })
+func (g *grant) askToStandBack(ctx context.Context, peers []placement.Node) {
+	peers = slices.DeleteFunc(slices.Clone(peers), func(p placement.Node) bool { return g.askedToStandBack[p.ID] })
+	requestFor := func(p placement.Node) offerRequest {
+		missed := slices.DeleteFunc(slices.Clone(p.Findings), func(f placement.Finding) bool { return f.Verdict == placement.Minor })
 		return offerRequest{StandBack: usesOf(g.uses, missed)}
 	}
 	for _, p := range g.askEach(ctx, offerTimeout, peers, requestFor) {
-		g.askedToStandBack[p.ID] = !p.isSilent
+		g.askedToStandBack[p.ID] = !p.IsSilent
 	}
 }
 
 // caveats returns what the operator should know about the successors of a drain that was granted.
-func (v *view) caveats(peers []peer) (list []string) {
+func (v *view) caveats(peers []placement.Node) (list []string) {
 	for _, p := range sortedByName(peers) {
 		for _, a := range v.addresses {
-			if s := a.assess(p); s.fitness != unable && s.reason != "" {
-				list = append(list, "node "+p.name()+" "+s.reason)
+			if s := a.Assess(p); s.Fitness != placement.Unable && s.Reason != "" {
+				list = append(list, "node "+p.DisplayName()+" "+s.Reason)
 				break
 			}
 		}
 	}
-	return abbreviate(list, maxNamedNodes)
+	return placement.Abbreviate(list, maxNamedNodes)
 }
 
 // explainRefusal returns the error for an address that can move to none of peers.
-func (g *grant) explainRefusal(v *view, a address, peers []peer) error {
+func (g *grant) explainRefusal(v *view, a placement.Address, peers []placement.Node) error {
 	all := slices.Concat(peers, g.absentNodes(v))
-	if slices.ContainsFunc(peers, func(p peer) bool { return a.assess(p).hasFailedCheck() }) {
-		return g.refusal(a, describePeers(all, a.reasonOf), adviceRepair)
+	if slices.ContainsFunc(peers, func(p placement.Node) bool { return a.Assess(p).HasFailedCheck() }) {
+		return g.refusal(a, describePeers(all, a.ReasonOf), adviceRepair)
 	}
 	reason := v.pending(a, peers).Reason
 	if len(all) > 0 {
-		reason += " (" + describePeers(all, a.reasonOf) + ")"
+		reason += " (" + describePeers(all, a.ReasonOf) + ")"
 	}
 	return g.refusal(a, reason, adviceAddNode)
 }
 
-func (a address) reasonOf(p peer) string { return a.assess(p).reason }
-
-func (svc *Service) refusal(a address, reason, advice string) error {
+func (svc *Service) refusal(a placement.Address, reason, advice string) error {
 	return admin.Errorf(admin.Conflict, "no other node can take over %s from %s: %s; %s, or use --force", a, svc.env.SelfName(), reason, advice)
 }
 
 // describePeers lists the peers for which describe returns a phrase, each with its phrase.
-func describePeers(peers []peer, describe func(peer) string) string {
+func describePeers(peers []placement.Node, describe func(placement.Node) string) string {
 	var list []string
 	for _, p := range sortedByName(peers) {
 		if phrase := describe(p); phrase != "" {
-			list = append(list, p.name()+" "+phrase)
+			list = append(list, p.DisplayName()+" "+phrase)
 		}
 	}
-	return strings.Join(abbreviate(list, maxNamedNodes), "; ")
+	return strings.Join(placement.Abbreviate(list, maxNamedNodes), "; ")
 }
 
 // joinNames lists the peers that match, or returns "".
-func joinNames(peers []peer, matches func(peer) bool) string {
+func joinNames(peers []placement.Node, matches func(placement.Node) bool) string {
 	var names []admin.NodeName
 	for _, p := range peers {
 		if matches(p) {

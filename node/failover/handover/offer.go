@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
-	"github.com/weir-lb/weir/node/failover/reach"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
-	"github.com/weir-lb/weir/node/failover/vip"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -24,59 +21,20 @@ const standBackInterval = 20 * time.Second
 
 // offerRequest selects the optional parts of an offer.
 type offerRequest struct {
-	ListsUses bool        `json:"lists_uses,omitempty"`
-	Check     []reach.Use `json:"check,omitempty"`    // the upstreams to probe
-	IsDrain   bool        `json:"is_drain,omitempty"` // traffic follows, so the results of earlier probes do not count
+	ListsUses bool            `json:"lists_uses,omitempty"`
+	Check     []placement.Use `json:"check,omitempty"`    // the upstreams to probe
+	IsDrain   bool            `json:"is_drain,omitempty"` // traffic follows, so the results of earlier probes do not count
 	// StandBack lists upstreams that the node has failed to reach. It leaves the addresses of the caller to others for that reason.
-	StandBack []reach.Use `json:"stand_back,omitempty"`
+	StandBack []placement.Use `json:"stand_back,omitempty"`
 }
 
 // offer describes the traffic that a node has or can take.
 type offer struct {
-	Asking    bool         `json:"asking"` // it is about to drain
-	Ready     bool         `json:"ready"`
-	Announces bool         `json:"announces"` // by BGP
-	Claims    []byte       `json:"claims"`    // see vip.EncodeClaims
-	Details   offerDetails `json:"details"`
-}
-
-// offerDetails explains an offer, and answers its request.
-type offerDetails struct {
-	NotReadyReason string          `json:"not_ready_reason,omitempty"`
-	Flapping       bool            `json:"flapping,omitempty"`
-	ReturnsAt      time.Time       `json:"returns_at,omitzero"`
-	HasMajority    bool            `json:"has_majority"`
-	HasBGP         bool            `json:"has_bgp,omitempty"`
-	VirtualIPs     []ipDetails     `json:"virtual_ips,omitempty"`
-	Uses           []reach.Use     `json:"uses,omitempty"`
-	Findings       []reach.Finding `json:"findings,omitempty"`
-	// FailingCheck is a local check that fails, with the cause. IsOutranked means that the node is about to give up its traffic.
-	FailingCheck string `json:"failing_check,omitempty"`
-	IsOutranked  bool   `json:"outranked,omitempty"`
-}
-
-// ipDetails describes a virtual IP in a node's configuration.
-type ipDetails struct {
-	Addr          netip.Addr `json:"address"`
-	Cloud         bool       `json:"cloud,omitempty"`
-	HasHook       bool       `json:"has_hook,omitempty"`
-	HasGateway    bool       `json:"has_gateway,omitempty"`
-	Problem       string     `json:"problem,omitempty"`
-	HookProblem   string     `json:"hook_problem,omitempty"`
-	AcquireReason string     `json:"acquire_reason,omitempty"`
-	HoldsSince    time.Time  `json:"holds_since,omitzero"`
-}
-
-// virtualIP returns the details of an address, if the node has a directive for it. d may be nil.
-func (d *offerDetails) virtualIP(addr netip.Addr) (ipDetails, bool) {
-	if d == nil {
-		return ipDetails{}, false
-	}
-	i := slices.IndexFunc(d.VirtualIPs, func(ip ipDetails) bool { return ip.Addr == addr })
-	if i < 0 {
-		return ipDetails{}, false
-	}
-	return d.VirtualIPs[i], true
+	Asking    bool              `json:"asking"` // it is about to drain
+	Ready     bool              `json:"ready"`
+	Announces bool              `json:"announces"` // by BGP
+	Claims    []byte            `json:"claims"`    // see placement.EncodeClaims
+	Details   placement.Details `json:"details"`
 }
 
 func (svc *Service) handleOffer(ctx context.Context, body string) (any, error) {
@@ -108,7 +66,7 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 	routing := svc.failover.BGP()
 	o.Ready = view.Decision.IsReady() && view.Self.Ready
 	o.Announces = o.Ready && routing.Announces()
-	o.Claims = []byte(vip.EncodeClaims(view.Self.Claims))
+	o.Claims = []byte(placement.EncodeClaims(view.Self.Claims))
 	details.NotReadyReason = cmp.Or(view.Decision.Reason, view.Self.NotReadyReason)
 	details.Flapping = view.Decision.State == readiness.Flapping
 	details.ReturnsAt = view.Decision.ReturnsAt
@@ -118,7 +76,7 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 	details.HasBGP = routing != nil
 	for i, status := range svc.failover.VIPStatus() {
 		conf := &svc.cluster.Config().Addresses[i]
-		details.VirtualIPs = append(details.VirtualIPs, ipDetails{
+		details.VirtualIPs = append(details.VirtualIPs, placement.VirtualIPDetails{
 			Addr:          conf.Addr(),
 			Cloud:         conf.Cloud,
 			HasHook:       status.HasHook,
@@ -134,7 +92,7 @@ func (svc *Service) ownOffer(ctx context.Context, request offerRequest) offer {
 
 // standBack makes this node the last choice for virtual IPs, until it reaches the upstreams or the draining node is ready again.
 // Otherwise the addresses would move here after the drain, to even out their spread.
-func (svc *Service) standBack(drainingID string, missed []reach.Use) {
+func (svc *Service) standBack(drainingID string, missed []placement.Use) {
 	svc.failover.StandBack()
 	request := &standBackRequest{drainingID: drainingID, missed: missed}
 	svc.standsBack.Store(request)
@@ -150,7 +108,7 @@ func (svc *Service) standBack(drainingID string, missed []reach.Use) {
 
 type standBackRequest struct {
 	drainingID string
-	missed     []reach.Use
+	missed     []placement.Use
 }
 
 // stillApplies reports whether the reason for r persists. It drops the upstreams that have become reachable, so none is probed again.

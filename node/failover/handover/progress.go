@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // Progress describes how far the addresses of a node have moved.
@@ -59,13 +60,13 @@ func (svc *Service) handleProgress(r *admin.Request, _ admin.None) (Progress, er
 		progress.Warnings = *warnings
 	}
 	v := svc.view()
-	progress.NoOtherReady = !slices.ContainsFunc(v.peers, peer.isReady)
+	progress.NoOtherReady = !slices.ContainsFunc(v.peers, placement.Node.IsReady)
 	for _, a := range v.addresses {
-		if a.isHere || !slices.ContainsFunc(v.peers, a.isServedBy) {
+		if a.IsHere || !slices.ContainsFunc(v.peers, a.IsServedBy) {
 			progress.Pending = append(progress.Pending, v.pending(a, v.peers))
 		}
 		progress.SettleSeconds = max(progress.SettleSeconds, settleSeconds)
-		if a.kind == byDNS {
+		if a.Kind == placement.ByDNS {
 			progress.SettleSeconds = settleSeconds + zone.TTLSeconds
 		}
 	}
@@ -74,39 +75,41 @@ func (svc *Service) handleProgress(r *admin.Request, _ admin.None) (Progress, er
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), confirmTimeout)
 	defer cancel()
-	responded := svc.collectOffers(ctx, &v, address.isServedBy)
-	if v.findUnmatched(responded, address.isServedBy) != nil {
+	responded := svc.collectOffers(ctx, &v, placement.Address.IsServedBy)
+	if v.findUnmatched(responded, placement.Address.IsServedBy) != nil {
 		progress.SettleSeconds = unconfirmedSettleSeconds
 	}
 	return progress, nil
 }
 
-func (v *view) needsMajority(a address) bool { return a.kind == byHook && !v.hasMajority }
+func (v *view) needsMajority(a placement.Address) bool {
+	return a.Kind == placement.ByHook && !v.hasMajority
+}
 
 // pending explains why none of peers has taken an address.
-func (v *view) pending(a address, peers []peer) PendingAddress {
+func (v *view) pending(a placement.Address, peers []placement.Node) PendingAddress {
 	result := func(state, reason string) PendingAddress {
 		return PendingAddress{Address: a.String(), State: state, Reason: reason}
 	}
-	hasSuccessor := slices.ContainsFunc(peers, a.canMoveTo)
-	failed := joinNames(peers, func(p peer) bool {
-		claim, _ := p.Claim(a.ip)
+	hasSuccessor := slices.ContainsFunc(peers, a.CanMoveTo)
+	failed := joinNames(peers, func(p placement.Node) bool {
+		claim, _ := p.Claim(a.IP)
 		return p.Ready && claim.HookFailed
 	})
 	switch {
 	case v.needsMajority(a):
 		return result(StateNoSuccessor, reasonNoMajority)
-	case hasSuccessor && a.kind == byHook:
+	case hasSuccessor && a.Kind == placement.ByHook:
 		return result(StateHookRunning, "no other node's hook has succeeded yet")
 	case hasSuccessor:
 		return result(StateMoving, "no other node has taken over yet")
 	case failed != "":
 		return result(StateHookFailed, "the hook has failed on "+failed+` (see "weir status")`)
-	case a.kind == byBGP:
+	case a.Kind == placement.ByBGP:
 		return result(StateNoSuccessor, "no other node is ready and has a BGP session")
-	case a.kind == byHook && slices.ContainsFunc(peers, func(p peer) bool { return p.Ready && !p.hasMajority }):
+	case a.Kind == placement.ByHook && slices.ContainsFunc(peers, func(p placement.Node) bool { return p.Ready && !p.HasMajority }):
 		return result(StateNoSuccessor, "the ready nodes reach no majority")
-	case slices.ContainsFunc(peers, peer.isReady):
+	case slices.ContainsFunc(peers, placement.Node.IsReady):
 		return result(StateNoSuccessor, "the ready nodes lack the directive or a usable interface")
 	}
 	return result(StateNoSuccessor, "no other node is ready")

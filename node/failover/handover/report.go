@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/failover/reach"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // Report says which node has each address, and which others could take it now.
@@ -68,88 +68,86 @@ func (svc *Service) handleReport(r *admin.Request, _ admin.None) (Report, error)
 	}
 	nodes := svc.surveyCluster(r.Context())
 	for _, a := range addressesOf(nodes) {
-		report.Addresses = append(report.Addresses, a.report(nodes))
+		report.Addresses = append(report.Addresses, reportAddress(a, nodes))
 	}
 	return report, nil
 }
 
 // surveyCluster returns all nodes, including this one, with the results of their probes.
-func (svc *Service) surveyCluster(ctx context.Context) []peer {
+func (svc *Service) surveyCluster(ctx context.Context) []placement.Node {
 	v := svc.view()
-	nodes := svc.askAll(ctx, append(slices.Clone(v.peers), peer{Node: v.self, isSelf: true}), offerRequest{ListsUses: true})
+	nodes := svc.askAll(ctx, append(slices.Clone(v.peers), v.self), offerRequest{ListsUses: true})
 	if uses := mergeUses(nil, nodes); len(uses) > 0 && len(nodes) > 1 {
-		probing := slices.DeleteFunc(slices.Clone(nodes), func(p peer) bool { return p.details == nil })
-		nodes = slices.DeleteFunc(nodes, func(p peer) bool { return p.details != nil })
+		probing := slices.DeleteFunc(slices.Clone(nodes), func(p placement.Node) bool { return p.Details == nil })
+		nodes = slices.DeleteFunc(nodes, func(p placement.Node) bool { return p.Details != nil })
 		nodes = append(nodes, svc.askAll(ctx, probing, offerRequest{Check: uses})...)
 	}
 	return sortedByName(append(nodes, svc.absentNodes(&v)...))
 }
 
 // addressesOf returns the addresses that any of nodes has, or could have.
-func addressesOf(nodes []peer) (list []address) {
-	add := func(a address) {
-		if !slices.ContainsFunc(list, func(known address) bool { return known.kind == a.kind && known.ip == a.ip }) {
-			a.needsCheck = true
+func addressesOf(nodes []placement.Node) (list []placement.Address) {
+	add := func(a placement.Address) {
+		if !slices.ContainsFunc(list, func(known placement.Address) bool { return known.Kind == a.Kind && known.IP == a.IP }) {
+			a.NeedsCheck = true
 			list = append(list, a)
 		}
 	}
 	for _, p := range nodes {
-		if p.details == nil {
+		if p.Details == nil {
 			continue
 		}
-		for _, ip := range p.details.VirtualIPs {
-			add(address{kind: kindOfVirtualIP(ip.Cloud), ip: ip.Addr})
+		for _, ip := range p.Details.VirtualIPs {
+			add(placement.Address{Kind: placement.KindOfVirtualIP(ip.Cloud), IP: ip.Addr})
 		}
-		if p.details.HasBGP {
-			add(address{kind: byBGP})
+		if p.Details.HasBGP {
+			add(placement.Address{Kind: placement.ByBGP})
 		}
 	}
 	for _, p := range nodes {
 		for _, c := range p.Claims {
 			if c.IsNodeOwnAddr {
-				add(address{kind: byDNS})
-			} else if !slices.ContainsFunc(list, func(known address) bool { return known.ip == c.Addr }) {
-				add(address{kind: byARP, ip: c.Addr})
+				add(placement.Address{Kind: placement.ByDNS})
+			} else if !slices.ContainsFunc(list, func(known placement.Address) bool { return known.IP == c.Addr }) {
+				add(placement.Address{Kind: placement.ByARP, IP: c.Addr})
 			}
 		}
-		if p.announces {
-			add(address{kind: byBGP})
+		if p.HasBGPSession {
+			add(placement.Address{Kind: placement.ByBGP})
 		}
 	}
 	if list == nil {
-		add(address{kind: byReadiness})
+		add(placement.Address{Kind: placement.ByReadiness})
 	}
-	slices.SortFunc(list, address.compare)
+	slices.SortFunc(list, placement.Address.Compare)
 	return list
 }
 
-func (a address) isHeldBy(p peer) bool {
-	if !a.isVirtualIP() {
-		return a.isServedBy(p)
+func reportAddress(a placement.Address, nodes []placement.Node) AddressReport {
+	kinds := [...]string{
+		placement.ByARP:       KindVirtualIP,
+		placement.ByHook:      KindCloud,
+		placement.ByBGP:       KindBGP,
+		placement.ByDNS:       KindDNS,
+		placement.ByReadiness: KindReadiness,
 	}
-	claim, _ := p.Claim(a.ip)
-	return p.Alive && claim.Held
-}
-
-func (a address) report(nodes []peer) AddressReport {
-	kinds := [...]string{byARP: KindVirtualIP, byHook: KindCloud, byBGP: KindBGP, byDNS: KindDNS, byReadiness: KindReadiness}
-	r := AddressReport{Kind: kinds[a.kind], Holders: []string{}}
-	holders := slices.DeleteFunc(slices.Clone(nodes), func(p peer) bool { return !a.isHeldBy(p) })
-	others := slices.DeleteFunc(slices.Clone(nodes), a.isHeldBy)
-	var next peer
-	if a.isVirtualIP() {
-		r.Address = a.ip.String()
-		if p, exists := a.nextHolder(others); exists && (a.kind != byHook || p.hasMajority) {
+	r := AddressReport{Kind: kinds[a.Kind], Holders: []string{}}
+	holders := slices.DeleteFunc(slices.Clone(nodes), func(p placement.Node) bool { return !a.IsHeldBy(p) })
+	others := slices.DeleteFunc(slices.Clone(nodes), a.IsHeldBy)
+	var next placement.Node
+	if a.IsVirtualIP() {
+		r.Address = a.IP.String()
+		if p, exists := a.NextHolder(others); exists && (a.Kind != placement.ByHook || p.HasMajority) {
 			next = p
-			r.Next = p.name()
+			r.Next = p.DisplayName()
 		}
 	}
 	for i, p := range holders {
-		r.Holders = append(r.Holders, p.name())
-		r.Nodes = append(r.Nodes, a.reportHolder(p, slices.Delete(slices.Clone(holders), i, i+1), others))
+		r.Holders = append(r.Holders, p.DisplayName())
+		r.Nodes = append(r.Nodes, reportHolder(a, p, slices.Delete(slices.Clone(holders), i, i+1), others))
 	}
 	for _, p := range others {
-		n := a.reportSuccessor(p, holders)
+		n := reportSuccessor(a, p, holders)
 		if p.ID == next.ID {
 			n.Role = RoleNext
 		}
@@ -159,44 +157,44 @@ func (a address) report(nodes []peer) AddressReport {
 }
 
 // reportHolder explains why p has the address, beside otherHolders and in place of standbys.
-func (a address) reportHolder(p peer, otherHolders, standbys []peer) NodeReport {
-	n := NodeReport{Node: p.name()}
-	if !a.isVirtualIP() && len(otherHolders) > 0 {
-		n = a.reportSuccessor(p, otherHolders)
+func reportHolder(a placement.Address, p placement.Node, otherHolders, standbys []placement.Node) NodeReport {
+	n := NodeReport{Node: p.DisplayName()}
+	if !a.IsVirtualIP() && len(otherHolders) > 0 {
+		n = reportSuccessor(a, p, otherHolders)
 	}
 	n.Role = RoleHolder
 	switch {
-	case a.kind == byBGP:
+	case a.Kind == placement.ByBGP:
 		n.Reason = joinReasons("is ready and announces the routes", n.Reason)
-	case !a.isVirtualIP():
+	case !a.IsVirtualIP():
 		n.Reason = joinReasons("is ready", n.Reason)
 	default:
-		ip, _ := p.details.virtualIP(a.ip)
+		ip, _ := p.Details.VirtualIP(a.IP)
 		n.Since = ip.HoldsSince
-		n.Reason = joinReasons(a.placementReason(p, standbys), acquireReason(p, ip))
+		n.Reason = joinReasons(placementReason(a, p, standbys), acquireReason(p, ip))
 	}
 	return n
 }
 
 // placementReason returns the rule that keeps a virtual IP on its holder.
-func (a address) placementReason(holder peer, standbys []peer) string {
-	claim, _ := holder.Claim(a.ip)
+func placementReason(a placement.Address, holder placement.Node, standbys []placement.Node) string {
+	claim, _ := holder.Claim(a.IP)
 	switch {
 	case !holder.Ready:
-		return holder.notReadyReason() + ", and has not handed it over yet"
+		return holder.DescribeNotReady() + ", and has not handed it over yet"
 	case claim.NodeIsPreferred:
 		return "is preferred (prefer=" + holder.Name + ")"
-	case !slices.ContainsFunc(standbys, peer.isReady):
+	case !slices.ContainsFunc(standbys, placement.Node.IsReady):
 		return "is the only ready node"
-	case !slices.ContainsFunc(standbys, func(p peer) bool { return a.obstacle(p) == "" }):
+	case !slices.ContainsFunc(standbys, func(p placement.Node) bool { return a.Obstacle(p) == "" }):
 		return "is the only node that can hold it"
 	}
 	return "keeps it while it is ready"
 }
 
-func acquireReason(holder peer, ip ipDetails) string {
+func acquireReason(holder placement.Node, ip placement.VirtualIPDetails) string {
 	switch {
-	case holder.isSilent:
+	case holder.IsSilent:
 		return "does not respond"
 	case ip.AcquireReason == "":
 		return ""
@@ -205,23 +203,24 @@ func acquireReason(holder peer, ip ipDetails) string {
 }
 
 // reportSuccessor says whether p could take the clients of holders.
-func (a address) reportSuccessor(p peer, holders []peer) NodeReport {
-	isChecked := func(holder peer) bool { return holder.details != nil }
-	p.findings = slices.DeleteFunc(slices.Clone(p.findings), func(f reach.Finding) bool {
-		return !slices.ContainsFunc(holders, func(holder peer) bool { return isChecked(holder) && !hasFailure(holder.findings, f) })
+func reportSuccessor(a placement.Address, p placement.Node, holders []placement.Node) NodeReport {
+	isChecked := func(holder placement.Node) bool { return holder.Details != nil }
+	p.Findings = slices.DeleteFunc(slices.Clone(p.Findings), func(f placement.Finding) bool {
+		return !slices.ContainsFunc(holders, func(holder placement.Node) bool { return isChecked(holder) && !hasFailure(holder.Findings, f) })
 	})
-	s := a.assess(p)
-	if s.fitness == fit && len(holders) > 0 && !slices.ContainsFunc(holders, isChecked) {
-		s = assessment{untested, "cannot check the upstreams, because " + holders[0].name() + " does not report which it uses"}
+	s := a.Assess(p)
+	if s.Fitness == placement.Fit && len(holders) > 0 && !slices.ContainsFunc(holders, isChecked) {
+		s.Fitness = placement.Untested
+		s.Reason = "cannot check the upstreams, because " + holders[0].DisplayName() + " does not report which it uses"
 	}
-	n := NodeReport{Node: p.name(), Role: RoleStandby, CanTake: CanTakeUnknown, Reason: s.reason}
-	if s.fitness == fit {
+	n := NodeReport{Node: p.DisplayName(), Role: RoleStandby, CanTake: CanTakeUnknown, Reason: s.Reason}
+	if s.Fitness == placement.Fit {
 		n.CanTake = CanTakeYes
-	} else if !s.isAcceptable() {
+	} else if !s.IsAcceptable() {
 		n.CanTake = CanTakeNo
 	}
-	if a.isVirtualIP() && s.isAcceptable() {
-		n.Reason = joinReasons(n.Reason, a.waitReason(p))
+	if a.IsVirtualIP() && s.IsAcceptable() {
+		n.Reason = joinReasons(n.Reason, a.WaitReason(p))
 	}
 	return n
 }

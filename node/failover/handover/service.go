@@ -4,7 +4,7 @@
 //	service.go    the operations, and the problem of a cluster that has only drained nodes
 //	offer.go      what this node tells the others
 //	peers.go      what the other nodes have, by gossip and by RPC
-//	successor.go  whether a node can take an address
+//	findings.go   the upstreams that they do not reach; package placement says whether they can take an address
 //	grant.go      the agreement that leaves a fit node in service
 //	progress.go   the addresses that have not moved yet
 //	report.go     the holder and the possible successors of each address
@@ -23,6 +23,7 @@ import (
 	"github.com/weir-lb/weir/lb/outcome"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/reach"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
@@ -161,9 +162,9 @@ func (svc *Service) Problems() []admin.Problem {
 	}
 	const cause = "the nodes that could serve clients are draining"
 	switch v := svc.view(); {
-	case !slices.ContainsFunc(v.peers, peer.isReady):
+	case !slices.ContainsFunc(v.peers, placement.Node.IsReady):
 		return []admin.Problem{problemKinds.New(kindNoReadyNode, "", "no node is ready", cause)}
-	case svc.failover.BGP() != nil && !slices.ContainsFunc(v.peers, address{kind: byBGP}.isServedBy):
+	case svc.failover.BGP() != nil && !slices.ContainsFunc(v.peers, placement.Address{Kind: placement.ByBGP}.IsServedBy):
 		return []admin.Problem{problemKinds.New(kindNoReadyNode, "", "no node is ready and announces a route", cause)}
 	}
 	return nil

@@ -1,8 +1,8 @@
 package portcheck
 
-import "github.com/weir-lb/weir/node/failover/vip"
+import "github.com/weir-lb/weir/node/failover/placement"
 
 // failoverAPI is the part of failover.Service that the feature uses.
 type failoverAPI interface {
-	Nodes() (self vip.Node, others []vip.Node)
+	Nodes() (self placement.Node, others []placement.Node)
 }

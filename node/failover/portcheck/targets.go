@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 const (
@@ -56,7 +56,7 @@ func covers(l *config.Listen, addr netip.Addr) bool {
 
 // holderToProbe returns the holder of an address, if self is one of the nodes that probe it. others is sorted by ID. Nobody probes
 // an address that is about to move.
-func holderToProbe(addr netip.Addr, self vip.Node, others []vip.Node) (holder vip.Node, ok bool) {
+func holderToProbe(addr netip.Addr, self placement.Node, others []placement.Node) (holder placement.Node, ok bool) {
 	numHolders := 0
 	for _, n := range others {
 		if claim, _ := n.Claim(addr); n.Alive && claim.Held {
@@ -68,7 +68,7 @@ func holderToProbe(addr netip.Addr, self vip.Node, others []vip.Node) (holder vi
 		return holder, false
 	}
 	held, _ := holder.Claim(addr)
-	canProbe := func(n *vip.Node) bool {
+	canProbe := func(n *placement.Node) bool {
 		claim, hasLink := n.Claim(addr)
 		return hasLink && !claim.Held && !claim.HookFailed && claim.GatewayAnswers == held.GatewayAnswers
 	}
@@ -81,7 +81,7 @@ func holderToProbe(addr netip.Addr, self vip.Node, others []vip.Node) (holder vi
 	return holder, canProbe(&self) && rank < maxCheckers
 }
 
-func serves(n *vip.Node, addr netip.Addr) bool {
+func serves(n *placement.Node, addr netip.Addr) bool {
 	claim, _ := n.Claim(addr)
 	return n.Ready && claim.Held && !claim.HookFailed
 }

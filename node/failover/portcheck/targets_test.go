@@ -8,21 +8,21 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 var address = netip.MustParseAddr("10.0.0.100")
 
 func TestOnlyTwoNodesWithLinkProbe(t *testing.T) {
-	node := func(id string, claim vip.VIPClaim) vip.Node {
+	node := func(id string, claim placement.Claim) placement.Node {
 		claim.Addr = address
-		return vip.Node{ID: id, Alive: true, Ready: true, Claims: []vip.VIPClaim{claim}}
+		return placement.Node{ID: id, Alive: true, Ready: true, Claims: []placement.Claim{claim}}
 	}
-	linked := vip.VIPClaim{GatewayAnswers: true}
-	nodes := []vip.Node{
-		node("a", vip.VIPClaim{}),
+	linked := placement.Claim{GatewayAnswers: true}
+	nodes := []placement.Node{
+		node("a", placement.Claim{}),
 		{ID: "b", Alive: true, Ready: true},
-		node("c", vip.VIPClaim{Held: true, GatewayAnswers: true}),
+		node("c", placement.Claim{Held: true, GatewayAnswers: true}),
 		node("d", linked),
 		node("e", linked),
 		node("f", linked),

@@ -9,38 +9,14 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // checkValidity is how long Check reuses a result, so that repeated commands cause no more probes than a failure does.
 const checkValidity = time.Second
 
-// Use says how much a node's clients have used an upstream in about an hour. Nodes exchange it as JSON.
-type Use struct {
-	Upstream config.UpstreamKey `json:"upstream"`
-	Served   float64            `json:"served"`
-	Total    float64            `json:"total"` // all requests of the node
-	Required bool               `json:"required,omitempty"`
-}
-
-// Verdict says what it means that a node cannot reach an upstream.
-type Verdict string
-
-// The values of Verdict.
-const (
-	Blocks  Verdict = "blocks"  // clients use the upstream
-	Minor   Verdict = "minor"   // they hardly do
-	Unknown Verdict = "unknown" // the node cannot test it before it has the traffic
-)
-
-// Finding is an upstream that Check has not reached. Nodes exchange it as JSON.
-type Finding struct {
-	Upstream config.UpstreamKey `json:"upstream"`
-	Cause    string             `json:"cause"`
-	Verdict  Verdict            `json:"verdict"`
-}
-
 // InUse returns the upstreams that a successor of this node should reach. It leaves out those that this node is known to miss.
-func (t *Tracker) InUse() (uses []Use) {
+func (t *Tracker) InUse() (uses []placement.Use) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.countDemand()
@@ -52,7 +28,7 @@ func (t *Tracker) InUse() (uses []Use) {
 		}
 	}
 	for _, key := range keys {
-		use := Use{Upstream: key, Served: t.own.of(key).Served, Total: total, Required: t.modeOf(key) == config.FailoverRequired}
+		use := placement.Use{Upstream: key, Served: t.own.of(key).Served, Total: total, Required: t.modeOf(key) == config.FailoverRequired}
 		isUsed := use.Required || use.Served >= negligible
 		if isUsed && !t.isOff(key) && !t.hasFailed(key) && t.balancer.Upstream(key) != nil {
 			uses = append(uses, use)
@@ -62,20 +38,20 @@ func (t *Tracker) InUse() (uses []Use) {
 }
 
 // MergeUses adds up the uses of several nodes, and returns the most important.
-func MergeUses(lists ...[]Use) []Use {
-	byKey := map[config.UpstreamKey]Use{}
+func MergeUses(lists ...[]placement.Use) []placement.Use {
+	byKey := map[config.UpstreamKey]placement.Use{}
 	var total float64
 	for _, list := range lists {
 		for _, use := range list {
 			sum := byKey[use.Upstream]
-			byKey[use.Upstream] = Use{Upstream: use.Upstream, Served: sum.Served + use.Served, Required: sum.Required || use.Required}
+			byKey[use.Upstream] = placement.Use{Upstream: use.Upstream, Served: sum.Served + use.Served, Required: sum.Required || use.Required}
 		}
 		if len(list) > 0 {
 			total += list[0].Total
 		}
 	}
-	merged := slices.SortedFunc(maps.Values(byKey), func(a, b Use) int {
-		return cmp.Or(cmp.Compare(b.standing().weight(), a.standing().weight()), cmp.Compare(a.Upstream, b.Upstream))
+	merged := slices.SortedFunc(maps.Values(byKey), func(a, b placement.Use) int {
+		return cmp.Or(cmp.Compare(standingOfUse(b).weight(), standingOfUse(a).weight()), cmp.Compare(a.Upstream, b.Upstream))
 	})
 	merged = merged[:min(len(merged), maxSweptUpstreams)]
 	for i := range merged {
@@ -85,7 +61,7 @@ func MergeUses(lists ...[]Use) []Use {
 }
 
 // standing returns the standing that the upstream would have on a node that takes all of these clients.
-func (u Use) standing() standing {
+func standingOfUse(u placement.Use) standing {
 	s := standing{use: u.Served, ownUse: u.Served, served: u.Served, total: u.Total}
 	if u.Required {
 		s.mode = config.FailoverRequired
@@ -107,7 +83,7 @@ func (t *Tracker) ForgetChecks() {
 }
 
 // Check probes upstreams, and returns those that this node cannot reach. It affects no decision.
-func (t *Tracker) Check(ctx context.Context, uses []Use) (findings []Finding) {
+func (t *Tracker) Check(ctx context.Context, uses []placement.Use) (findings []placement.Finding) {
 	standings, list := t.planCheck(uses[:min(len(uses), maxSweptUpstreams)])
 	results := t.checkAll(ctx, list)
 	reachesNone := !slices.ContainsFunc(slices.Collect(maps.Values(results)), func(r probeResult) bool { return r.outcome == probeReached })
@@ -116,7 +92,7 @@ func (t *Tracker) Check(ctx context.Context, uses []Use) (findings []Finding) {
 		s.reachesNone = reachesNone
 		r, isConfigured := results[use.Upstream]
 		_, isExact := t.balancer.ProbeSource(use.Upstream)
-		finding := Finding{Upstream: use.Upstream, Cause: r.cause, Verdict: Unknown}
+		finding := placement.Finding{Upstream: use.Upstream, Cause: r.cause, Verdict: placement.Unknown}
 		switch {
 		case !isChecked:
 			continue
@@ -126,9 +102,9 @@ func (t *Tracker) Check(ctx context.Context, uses []Use) (findings []Finding) {
 		case r.outcome == probeReached, r.outcome == probeUnknown:
 			continue
 		case !s.blocksDrain():
-			finding.Verdict = Minor
+			finding.Verdict = placement.Minor
 		case isExact && ctx.Err() == nil:
-			finding.Verdict = Blocks
+			finding.Verdict = placement.Blocks
 		}
 		findings = append(findings, finding)
 	}
@@ -136,7 +112,7 @@ func (t *Tracker) Check(ctx context.Context, uses []Use) (findings []Finding) {
 }
 
 // planCheck returns the standings of the uses without "failover off", and the upstreams to probe. It locks t.mu.
-func (t *Tracker) planCheck(uses []Use) (standings map[config.UpstreamKey]standing, list []*upstream.Upstream) {
+func (t *Tracker) planCheck(uses []placement.Use) (standings map[config.UpstreamKey]standing, list []*upstream.Upstream) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	standings = map[config.UpstreamKey]standing{}
@@ -145,7 +121,7 @@ func (t *Tracker) planCheck(uses []Use) (standings map[config.UpstreamKey]standi
 		if t.isOff(use.Upstream) {
 			continue
 		}
-		s := use.standing()
+		s := standingOfUse(use)
 		s.wasReached = t.reached[hashUpstream(use.Upstream)]
 		standings[use.Upstream] = s
 		if u := t.balancer.Upstream(use.Upstream); u != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
@@ -54,7 +55,7 @@ func (t *Tracker) compare(records map[string]reachRecord) (facts readiness.Servi
 		return facts
 	}
 	facts.HasClients = t.own.total().Use >= negligible
-	facts.Others = map[string]readiness.Difference{}
+	facts.Others = map[string]placement.Difference{}
 	for id, record := range records {
 		facts.Others[id] = t.differenceFrom(id, record)
 	}
@@ -107,8 +108,8 @@ func (t *Tracker) settleTime(s *state) time.Duration {
 	return t.failover.GiveUpTrafficDelay()
 }
 
-func (t *Tracker) differenceFrom(id string, record reachRecord) readiness.Difference {
-	d := readiness.Difference{IsIdle: t.usage().isIdle(id)}
+func (t *Tracker) differenceFrom(id string, record reachRecord) placement.Difference {
+	d := placement.Difference{IsIdle: t.usage().isIdle(id)}
 	for _, s := range t.states {
 		theyFail := slices.Contains(record.failed, s.hash)
 		switch {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // entryState follows a node that enters service, after a start or a drain. Its network may have changed meanwhile, so it probes the
@@ -37,7 +37,7 @@ func (t *Tracker) followEntry() (isUntested bool) {
 // needsEntryTest reports whether an address may bring this node clients of an upstream, and probes can tell if it would serve them.
 func (t *Tracker) needsEntryTest() bool {
 	holdsAddress := func(m gossip.Member) bool {
-		return m.Alive && m.ID != string(t.cluster.SelfID()) && len(vip.HeldVIPs(m.Addresses)) > 0
+		return m.Alive && m.ID != string(t.cluster.SelfID()) && len(placement.HeldVIPs(m.Addresses)) > 0
 	}
 	if len(t.cluster.Config().Addresses) == 0 || t.mayNeedHook() || !slices.ContainsFunc(t.cluster.Members(), holdsAddress) {
 		return false

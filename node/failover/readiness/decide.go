@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // State says whether a node takes traffic, and if not, why.
@@ -77,10 +78,10 @@ func Decide(f Facts, past History, now time.Time) (Decision, History) {
 		d.ReturnsAt = h.returnsAt()
 	}
 	isRecovering := h.IsFaulty || !d.ReturnsAt.IsZero()
-	mayServeWorse := self.missesUpstream() || f.Service.IsInDoubt || f.Service.IsUntested
-	standsBack := now.Before(f.StandsBackUntil) || self.failsLocalCheck()
+	mayServeWorse := self.MissesUpstream() || f.Service.IsInDoubt || f.Service.IsUntested
+	standsBack := now.Before(f.StandsBackUntil) || self.FailsLocalCheck()
 	d.IsLastChoice = isRecovering || mayServeWorse || standsBack
-	if self.servesNobody() {
+	if self.ServesNobody() {
 		d.Loss = Loss{IsKnown: true, Percent: 100, Yields: true}
 	}
 	return d, h
@@ -114,7 +115,7 @@ func stateOf(f *Facts, d *Decision) (State, string) {
 }
 
 // revise decides whether the node is withdrawn, and counts its failures.
-func (h *History) revise(f *Facts, self Node, now time.Time) {
+func (h *History) revise(f *Facts, self placement.Node, now time.Time) {
 	c := comparison{facts: f, self: self, past: *h, now: now}
 	isOutranked := c.isOutranked()
 	switch {
@@ -124,7 +125,7 @@ func (h *History) revise(f *Facts, self Node, now time.Time) {
 		h.OutrankedSince = now
 	}
 	h.Withdrawn = isOutranked && f.PortsListen && c.isDue(now.Sub(h.OutrankedSince))
-	hasLostTraffic := self.hasFault() && (h.Withdrawn || h.IsFaulty)
+	hasLostTraffic := self.HasFault() && (h.Withdrawn || h.IsFaulty)
 	h.setFaulty(hasLostTraffic || f.Addresses.IsCutOff, now)
 	switch {
 	case h.Withdrawn && self.Faults.Reason() != "":
@@ -140,7 +141,7 @@ func (h *History) revise(f *Facts, self Node, now time.Time) {
 // comparison holds the inputs of the rules that compare this node with the others.
 type comparison struct {
 	facts *Facts
-	self  Node
+	self  placement.Node
 	past  History
 	now   time.Time
 }
@@ -148,7 +149,7 @@ type comparison struct {
 // isOutranked reports whether other nodes should have this one's traffic.
 func (c *comparison) isOutranked() bool {
 	isWaiting := c.self.Faults.Reason() == "" && c.past.keepsWaiting(c.now)
-	if !c.self.hasFault() && !isWaiting {
+	if !c.self.HasFault() && !isWaiting {
 		return false
 	}
 	if c.facts.Cluster.AwaitsAdmission { // it has found the cluster only after opening its ports, and may not be in gossip yet
@@ -156,7 +157,7 @@ func (c *comparison) isOutranked() bool {
 	}
 	others := c.candidates()
 	// While its servers restart, no node reaches an upstream. That is no reason for a node that has missed it to return.
-	staysOut := c.self.missesUpstream()
+	staysOut := c.self.MissesUpstream()
 	if c.facts.Service.IsMinor && c.wouldTakeMostNodesOut(others) {
 		staysOut = false
 		for i := range others {
@@ -164,15 +165,15 @@ func (c *comparison) isOutranked() bool {
 		}
 	}
 	if c.past.Withdrawn && (staysOut || isWaiting) {
-		return c.self.canLeaveTrafficTo(others, rankEqual)
+		return c.self.CanLeaveTrafficTo(others, placement.RankEqual)
 	}
-	return c.self.canLeaveTrafficTo(others, rankHigher)
+	return c.self.CanLeaveTrafficTo(others, placement.RankHigher)
 }
 
-func (c *comparison) candidates() (list []candidate) {
+func (c *comparison) candidates() (list []placement.Candidate) {
 	for _, n := range c.facts.Cluster.Others {
-		other := candidate{Node: n, Difference: c.facts.Service.Others[n.ID]}
-		if c.past.Withdrawn && !n.missesUpstream() { // any failure is a reason to keep traffic, but only a lasting one to take it back
+		other := placement.Candidate{Node: n, Difference: c.facts.Service.Others[n.ID]}
+		if c.past.Withdrawn && !n.MissesUpstream() { // any failure is a reason to keep traffic, but only a lasting one to take it back
 			other.Cost = 0
 		}
 		list = append(list, other)
@@ -182,15 +183,15 @@ func (c *comparison) candidates() (list []candidate) {
 
 // wouldTakeMostNodesOut reports whether missed upstreams would keep more than half of the nodes out of service. A node that is out has
 // precedence, and then one with clients.
-func (c *comparison) wouldTakeMostNodesOut(others []candidate) bool {
+func (c *comparison) wouldTakeMostNodesOut(others []placement.Candidate) bool {
 	out, in := 1, 0
 	for _, other := range others {
 		hasPrecedence := c.past.Withdrawn || (c.facts.Service.HasClients && other.IsIdle)
 		switch {
-		case !other.isReady() && !other.missesUpstream():
-		case !other.isReady():
+		case !other.ServesClients() && !other.MissesUpstream():
+		case !other.ServesClients():
 			out++
-		case (other.missesUpstream() || other.SharesLoss) && !hasPrecedence:
+		case (other.MissesUpstream() || other.SharesLoss) && !hasPrecedence:
 			out++
 		default:
 			in++
@@ -207,7 +208,7 @@ func (c *comparison) isDue(outrankedFor time.Duration) bool {
 	switch {
 	case !c.past.HasListened && !c.self.Capabilities.Has(capability.FollowsLog): // it starts with outdated state, and has no traffic yet
 		return true
-	case !c.past.HasListened && c.self.failsLocalCheck():
+	case !c.past.HasListened && c.self.FailsLocalCheck():
 		return true
 	case c.past.Withdrawn && c.self.Faults.Reason() != "":
 		return true
@@ -220,7 +221,7 @@ func (c *comparison) isDue(outrankedFor time.Duration) bool {
 // settleTime returns how long the other nodes may take to report a fault that they share with this one.
 func (c *comparison) settleTime() time.Duration {
 	settle := c.facts.Cluster.SettleTime
-	if c.self.failsLocalCheck() && c.self.Faults&capability.CannotAccept == 0 {
+	if c.self.FailsLocalCheck() && c.self.Faults&capability.CannotAccept == 0 {
 		return max(settle, c.facts.LocalCheck.Period+settle/2)
 	}
 	return settle

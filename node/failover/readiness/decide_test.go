@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // timeline runs Decide twice a second on a healthy node with two healthy peers, "b" and "c".
@@ -19,8 +20,8 @@ func newTimeline() *timeline {
 	l.PortsListen = true
 	l.Cluster = ClusterFacts{
 		SettleTime: 3 * time.Second,
-		Self:       Node{Capabilities: capability.All},
-		Others:     []Node{{ID: "b", Capabilities: capability.All}, {ID: "c", Capabilities: capability.All}},
+		Self:       placement.Node{Capabilities: capability.All},
+		Others:     []placement.Node{{ID: "b", Capabilities: capability.All}, {ID: "c", Capabilities: capability.All}},
 	}
 	l.run(time.Second)
 	return l
@@ -35,12 +36,12 @@ func (l *timeline) run(period time.Duration) (d Decision) {
 }
 
 func (l *timeline) missUpstream() {
-	l.Service = ServiceFacts{MissesUpstream: "app", HasClients: true, Others: map[string]Difference{"b": {Gain: 1}, "c": {Gain: 1}}}
+	l.Service = ServiceFacts{MissesUpstream: "app", HasClients: true, Others: map[string]placement.Difference{"b": {Gain: 1}, "c": {Gain: 1}}}
 }
 
 func TestStates(t *testing.T) {
 	t.Parallel()
-	missMinor := func(b Difference) func(*timeline) {
+	missMinor := func(b placement.Difference) func(*timeline) {
 		return func(l *timeline) {
 			l.missUpstream()
 			l.Service.IsMinor = true
@@ -61,9 +62,9 @@ func TestStates(t *testing.T) {
 		"no descriptors":              {func(l *timeline) { l.Service.CannotAccept = "EMFILE" }, CannotAccept},
 		"missed upstream":             {(*timeline).missUpstream, MissesUpstream},
 		"cut off":                     {func(l *timeline) { l.Addresses.IsCutOff = true }, Ready},
-		"minor, alone":                {missMinor(Difference{Gain: 1}), MissesUpstream},
-		"minor, on most nodes":        {missMinor(Difference{SharesLoss: true}), Ready},
-		"minor, also on an idle node": {missMinor(Difference{SharesLoss: true, IsIdle: true}), MissesUpstream},
+		"minor, alone":                {missMinor(placement.Difference{Gain: 1}), MissesUpstream},
+		"minor, on most nodes":        {missMinor(placement.Difference{SharesLoss: true}), Ready},
+		"minor, also on an idle node": {missMinor(placement.Difference{SharesLoss: true, IsIdle: true}), MissesUpstream},
 		"drained with a fault": {func(l *timeline) {
 			l.missUpstream()
 			l.Drained = true

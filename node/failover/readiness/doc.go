@@ -2,9 +2,8 @@
 // publishes that. `ready` locations, BGP, gossip, the status and the virtual IPs all follow it.
 //
 //	facts.go    what the components report
-//	rank.go     the one ordering of nodes
 //	history.go  the one count of failures, and the delay after them
-//	decide.go   the rules
+//	decide.go   the rules; package placement ranks the nodes
 //	owner.go    storing and logging decisions
 //	loss.go     the comparison of nodes that cannot gossip
 //

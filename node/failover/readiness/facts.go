@@ -1,10 +1,10 @@
 package readiness
 
 import (
-	"net/netip"
 	"time"
 
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // Facts is what a node knows about itself and the others. Each field has one component that reports it.
@@ -35,18 +35,8 @@ type ClusterFacts struct {
 	// SettleTime is how long a difference must last before it moves traffic. When a fault hits all nodes, their reports arrive within it.
 	SettleTime time.Duration
 
-	Self   Node
-	Others []Node // the live ones; may be omitted while this node has no fault
-}
-
-// Node describes a node as gossip does.
-type Node struct {
-	ID            string
-	Capabilities  capability.Set
-	Faults        capability.Faults // ignored for this node, whose faults follow from the other facts
-	Addresses     []netip.Addr      // the virtual IPs that it can hold
-	HasBGPSession bool
-	IsUnproven    bool // it may claim to follow the log only because it has just started
+	Self   placement.Node   // its Faults are ignored, because they follow from the other facts
+	Others []placement.Node // the live ones; may be omitted while this node has no fault
 }
 
 // ServiceFacts comes from the requests and the probes of upstreams. It has only faults that have lasted.
@@ -58,16 +48,8 @@ type ServiceFacts struct {
 	IsInDoubt      bool   // an upstream that counts fails, perhaps for all nodes
 	IsUntested     bool   // the node starts or returns from a drain, and has yet to probe the upstreams that clients use
 	HasClients     bool
-	Others         map[string]Difference // by node ID
+	Others         map[string]placement.Difference // by node ID
 	Loss           Loss
-}
-
-// Difference compares the upstreams that another node reaches with those that this one does.
-type Difference struct {
-	Gain       float64 // the use of the upstreams that only the other node reaches
-	Cost       float64 // that of those which only this node reaches
-	SharesLoss bool    // it misses an upstream that this node misses
-	IsIdle     bool    // it has had no clients lately
 }
 
 // AddressFacts comes from the agent of the virtual IPs.

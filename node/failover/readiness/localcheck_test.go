@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 func (l *timeline) failCheck() {
 	l.LocalCheck = LocalCheckFacts{Failure: "test", Period: 2 * time.Second}
 }
 
-func (l *timeline) changeOthers(change func(*Node)) {
+func (l *timeline) changeOthers(change func(*placement.Node)) {
 	for i := range l.Cluster.Others {
 		change(&l.Cluster.Others[i])
 	}
@@ -20,19 +21,19 @@ func (l *timeline) changeOthers(change func(*Node)) {
 func TestFailingCheckYieldsOnlyToBetterNodes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		others Node
+		others placement.Node
 		want   State
 	}{
-		"healthy":           {Node{Capabilities: capability.All}, FailsLocalCheck},
-		"out of sync":       {Node{Capabilities: capability.All &^ capability.FollowsLog}, FailsLocalCheck},
-		"missed upstream":   {Node{Capabilities: capability.All, Faults: capability.MissesUpstream}, FailsLocalCheck},
-		"failing too":       {Node{Capabilities: capability.All, Faults: capability.FailsLocalCheck}, Ready},
-		"without a link":    {Node{Capabilities: capability.All, Faults: capability.NoClientLink}, Ready},
-		"draining or ended": {Node{Capabilities: capability.Current}, Ready},
+		"healthy":           {placement.Node{Capabilities: capability.All}, FailsLocalCheck},
+		"out of sync":       {placement.Node{Capabilities: capability.All &^ capability.FollowsLog}, FailsLocalCheck},
+		"missed upstream":   {placement.Node{Capabilities: capability.All, Faults: capability.MissesUpstream}, FailsLocalCheck},
+		"failing too":       {placement.Node{Capabilities: capability.All, Faults: capability.FailsLocalCheck}, Ready},
+		"without a link":    {placement.Node{Capabilities: capability.All, Faults: capability.NoClientLink}, Ready},
+		"draining or ended": {placement.Node{Capabilities: capability.Current}, Ready},
 	} {
 		l := newTimeline()
 		l.failCheck()
-		l.changeOthers(func(n *Node) { *n = c.others })
+		l.changeOthers(func(n *placement.Node) { *n = c.others })
 		d := l.run(5 * time.Second)
 		if d.State != c.want || d.Faults != capability.FailsLocalCheck || !d.IsLastChoice || d.Problem != "is failing a local check (test)" {
 			t.Errorf("%s: got %+v, want state %d", name, d, c.want)
@@ -45,7 +46,7 @@ func TestNodeWithOtherFaultReturnsIfAllOthersFailChecks(t *testing.T) {
 	l := newTimeline()
 	l.missUpstream()
 	l.run(5 * time.Second)
-	l.changeOthers(func(n *Node) { n.Faults = capability.FailsLocalCheck })
+	l.changeOthers(func(n *placement.Node) { n.Faults = capability.FailsLocalCheck })
 	if d := l.run(time.Second); !d.IsReady() {
 		t.Errorf("got %+v", d)
 	}

@@ -1,5 +1,7 @@
 package readiness
 
+import "github.com/weir-lb/weir/node/failover/placement"
+
 // Loss says how much of what clients use a node cannot serve. Nodes that cannot gossip exchange it in ARP and neighbor discovery probes.
 // The zero value is unknown.
 type Loss struct {
@@ -33,8 +35,5 @@ func DecodeLoss(b byte) Loss {
 
 // YieldsTo reports whether a node with loss l leaves an address to one with the other.
 func (l Loss) YieldsTo(other Loss) bool {
-	return l.Yields && other.IsKnown && outweighs(float64(l.Percent), float64(other.Percent))
+	return l.Yields && other.IsKnown && placement.Outweighs(float64(l.Percent), float64(other.Percent))
 }
-
-// outweighs reports whether one loss is clearly greater than another. A move cuts connections, so a small difference is no reason for one.
-func outweighs(loss, other float64) bool { return loss > 2*other }

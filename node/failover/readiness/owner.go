@@ -103,7 +103,7 @@ func (o *Owner) describeChange(before, after *Decision) (list []message) {
 	case !hasRecovered:
 	case after.Withdrawn:
 		add("warn", "has recovered, but has failed repeatedly; it takes traffic in %v; recent failures: %d", h.Delay(), h.Failures)
-	case len(o.facts.Cluster.Self.Addresses) > 0:
+	case len(o.facts.Cluster.Self.VirtualIPs()) > 0:
 		add("notice", "waits %v before virtual IPs move back to it; recent failures: %d", h.Delay(), h.Failures)
 	}
 	return list

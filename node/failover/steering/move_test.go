@@ -19,8 +19,8 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
-	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 const (
@@ -44,7 +44,9 @@ type moveSite struct {
 	probedAt time.Time   // when the last probe that returns was sent
 }
 
-func (m *moveSite) Nodes() (vip.Node, []vip.Node) { return vip.Node{ID: "holder"}, nil }
+func (m *moveSite) Nodes() (placement.Node, []placement.Node) {
+	return placement.Node{ID: "holder"}, nil
+}
 
 func (m *moveSite) Readiness() *readiness.Owner { return m.owner }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/failover/netif"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // A node looks at its connections at an interval, so that a request pays nothing. It sends the changes to the nodes that would get the
@@ -151,12 +151,12 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 	}
 	_, others := s.failover.Nodes()
 	for range numRecipients {
-		next := vip.AssignVIPs(others)[addr]
+		next := placement.AssignVIPs(others)[addr]
 		if next == "" {
 			break
 		}
 		ids = append(ids, next)
-		others = slices.DeleteFunc(others, func(n vip.Node) bool { return n.ID == next })
+		others = slices.DeleteFunc(others, func(n placement.Node) bool { return n.ID == next })
 	}
 	return ids
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 	"github.com/weir-lb/weir/node/failover/vip"
 )
@@ -37,7 +38,7 @@ type Cluster interface {
 
 // failoverAPI is the part of failover.Service that the feature uses.
 type failoverAPI interface {
-	Nodes() (self vip.Node, others []vip.Node)
+	Nodes() (self placement.Node, others []placement.Node)
 	Readiness() *readiness.Owner
 }
 
@@ -236,7 +237,7 @@ func (s *Service) update() {
 type facts struct {
 	held      *heldAddrs
 	decision  readiness.Decision
-	self      func() vip.Node
+	self      func() placement.Node
 	listeners func() []listen.AddressSpec
 }
 
@@ -249,7 +250,7 @@ func (s *Service) observe() facts {
 	return facts{
 		held:     s.held.Load(),
 		decision: s.failover.Readiness().Decision(),
-		self: sync.OnceValue(func() vip.Node {
+		self: sync.OnceValue(func() placement.Node {
 			self, _ := s.failover.Nodes()
 			return self
 		}),

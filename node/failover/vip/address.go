@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/sustained"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // address is what an Agent knows about one virtual IP.
@@ -22,7 +23,7 @@ type address struct {
 	problem      string    // why this node cannot hold or acquire the address
 	pendingSince time.Time // since when it has been trying to acquire it
 
-	lastHolder    Node
+	lastHolder    placement.Node
 	acquireReason string
 	acquiredAt    time.Time
 
@@ -42,8 +43,8 @@ func (ip *address) isHeld() bool {
 }
 
 // claim returns this node's claim, without the fields of "mode=cloud".
-func (ip *address) claim(nodeName string) VIPClaim {
-	return VIPClaim{
+func (ip *address) claim(nodeName string) placement.Claim {
+	return placement.Claim{
 		Addr:            ip.Addr(),
 		Held:            ip.state.isPresent(),
 		NodeIsPreferred: ip.Prefer == nodeName,
@@ -52,7 +53,7 @@ func (ip *address) claim(nodeName string) VIPClaim {
 }
 
 // lowerPriority lowers the priority of a claim if the link is worse than another node's, or this node is the last choice.
-func (ip *address) lowerPriority(claim *VIPClaim) {
+func (ip *address) lowerPriority(claim *placement.Claim) {
 	isStandbyWithWorseLink := !claim.Held && ip.link.worse.Holds() // it need not wait, because its priority moves nothing
 	claim.LinkFailed = ip.link.isWorse || isStandbyWithWorseLink
 	claim.Waiting = ip.waits && !claim.Held && !claim.IsLastResort()
@@ -79,8 +80,8 @@ func (ip *address) status(nodeProblem string) Status {
 }
 
 // isClaimedByOther reports whether another live node has a matching claim on the address.
-func (ip *address) isClaimedByOther(view *ClusterView, selfID string, matches func(VIPClaim) bool) bool {
-	return slices.ContainsFunc(view.Nodes, func(n Node) bool {
+func (ip *address) isClaimedByOther(view *ClusterView, selfID string, matches func(placement.Claim) bool) bool {
+	return slices.ContainsFunc(view.Nodes, func(n placement.Node) bool {
 		claim, ok := n.Claim(ip.Addr())
 		isOther := n.Alive && n.ID != selfID
 		return isOther && ok && matches(claim)

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
@@ -44,7 +45,7 @@ type ConnectionKeeper interface {
 
 // ClusterView is the cluster as this node sees it.
 type ClusterView struct {
-	Nodes        []Node // all known nodes, alive or not, including this one
+	Nodes        []placement.Node // all known nodes, alive or not, including this one
 	Connectivity Connectivity
 	Unformed     bool // this node knows no cluster yet, so Connectivity means nothing
 	IsIsolated   bool // no node answers, although some count as alive; Connectivity may be InMinority
@@ -140,7 +141,7 @@ func New(o Options) *Agent {
 	a.loadHistory()
 	a.syncHeldVIPs(0, InMajority)
 	a.publishStatuses()
-	a.publishedClaims = EncodeClaims(a.ownClaims())
+	a.publishedClaims = placement.EncodeClaims(a.ownClaims())
 	return a
 }
 

@@ -1,10 +1,14 @@
 package vip
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/weir-lb/weir/node/failover/placement"
+)
 
 // ownClaims returns what this node advertises in gossip about the addresses that it holds or can hold, in the order
 // that AssignVIPs expects.
-func (a *Agent) ownClaims() (list []VIPClaim) {
+func (a *Agent) ownClaims() (list []placement.Claim) {
 	isJoining := a.opts.IsJoining != nil && a.opts.IsJoining()
 	for _, ip := range a.acquisitionOrder {
 		claim := ip.claim(a.opts.NodeName)
@@ -18,7 +22,7 @@ func (a *Agent) ownClaims() (list []VIPClaim) {
 		}
 	}
 	for _, c := range a.opts.ClientFacingAddrs {
-		list = append(list, VIPClaim{Addr: c, IsNodeOwnAddr: true})
+		list = append(list, placement.Claim{Addr: c, IsNodeOwnAddr: true})
 	}
 	return list
 }
@@ -26,7 +30,7 @@ func (a *Agent) ownClaims() (list []VIPClaim) {
 // clearConflictingClaims ignores another node's claim to hold a virtual IP that this node holds: such a claim is
 // usually stale, from a node that stalled. If both nodes do hold the IP, they detect the conflict by probing and one
 // releases it. That does not apply to "mode=cloud".
-func (a *Agent) clearConflictingClaims(claims []VIPClaim) []VIPClaim {
+func (a *Agent) clearConflictingClaims(claims []placement.Claim) []placement.Claim {
 	claims = slices.Clone(claims)
 	for i := range claims {
 		c := &claims[i]
@@ -44,9 +48,9 @@ func (a *Agent) encodeClaims() string {
 	if a.vipClaimsWithdrawn {
 		// Advertise no virtual IPs in gossip. A node that cannot receive packets may still send them, and each gossip
 		// update makes the other nodes consider it alive again, so they would not take over its virtual IPs.
-		claims = slices.DeleteFunc(claims, func(c VIPClaim) bool { return !c.IsNodeOwnAddr })
+		claims = slices.DeleteFunc(claims, func(c placement.Claim) bool { return !c.IsNodeOwnAddr })
 	}
-	return EncodeClaims(claims)
+	return placement.EncodeClaims(claims)
 }
 
 // publishClaims queues a gossip update if this node's claims (the addresses that it holds or can hold) have changed.

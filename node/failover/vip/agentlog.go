@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // logProblem logs the problem of an address if it is no longer the one before.
@@ -36,7 +38,7 @@ func (a *Agent) acquireReason(ip *address, view *ClusterView) string {
 	if former.ID == "" || former.ID == a.opts.SelfID {
 		return "no other node holds the virtual IP"
 	}
-	i := slices.IndexFunc(view.Nodes, func(n Node) bool { return n.ID == former.ID })
+	i := slices.IndexFunc(view.Nodes, func(n placement.Node) bool { return n.ID == former.ID })
 	switch {
 	case i < 0:
 		return fmt.Sprintf("the virtual IP's previous holder, node %q, has left the cluster", former.Name)
@@ -48,7 +50,7 @@ func (a *Agent) acquireReason(ip *address, view *ClusterView) string {
 	return fmt.Sprintf("node %q handed the virtual IP over to this node", former.Name)
 }
 
-func isLastResort(n *Node, addr netip.Addr) bool {
+func isLastResort(n *placement.Node, addr netip.Addr) bool {
 	claim, _ := n.Claim(addr)
 	return claim.IsLastResort()
 }
@@ -61,8 +63,8 @@ func (a *Agent) releaseReason(ip *address, view *ClusterView, ownerID string) st
 	if ip.link.isWorse && ip.link.problem != "" {
 		return "this node " + ip.link.problem
 	}
-	self := Node{NotReadyReason: "is not a cluster member"}
-	next := Node{}
+	self := placement.Node{NotReadyReason: "is not a cluster member"}
+	next := placement.Node{}
 	for _, n := range view.Nodes {
 		switch n.ID {
 		case a.opts.SelfID:

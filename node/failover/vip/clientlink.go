@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/sustained"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // Every node publishes whether the gateway of each address answers it. One whose gateway is silent while another node's answers
@@ -101,7 +102,7 @@ func (a *Agent) compareLinks(view *ClusterView) (next time.Time) {
 	settleTime := max(minLinkSettleTime, time.Duration(alive)*linkSettleTimePerNode)
 	for _, ip := range a.addresses {
 		state := ip.state.Link
-		otherWorks := ip.link.failure(state) != "" && ip.isClaimedByOther(view, a.opts.SelfID, func(c VIPClaim) bool {
+		otherWorks := ip.link.failure(state) != "" && ip.isClaimedByOther(view, a.opts.SelfID, func(c placement.Claim) bool {
 			return c.GatewayAnswers || (state.Down && !c.IsLastResort())
 		})
 		before := ip.link.problem

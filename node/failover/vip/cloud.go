@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/retry"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // With "mode=cloud", every node has the address, and the provider delivers its packets to the node whose hook has succeeded last.
@@ -88,7 +89,7 @@ type otherClaims struct {
 	ownerName    string // empty unless it is assigned to another node
 }
 
-func summarizeOtherClaims(addr netip.Addr, nodes []Node, selfID, ownerID string) (o otherClaims) {
+func summarizeOtherClaims(addr netip.Addr, nodes []placement.Node, selfID, ownerID string) (o otherClaims) {
 	for i := range nodes {
 		n := &nodes[i]
 		if n.ID == selfID {
@@ -175,7 +176,7 @@ func (a *Agent) doubtStaleClaims(view *ClusterView) {
 // planCloudIPs applies an assignment to the virtual IPs with "mode=cloud", and returns those whose hook must be running.
 func (a *Agent) planCloudIPs(view *ClusterView, owners map[netip.Addr]string) (calls VIPIndexSet) {
 	hasMajority := a.majority.update(view)
-	isReady := slices.ContainsFunc(view.Nodes, func(n Node) bool { return n.ID == a.opts.SelfID && n.Ready })
+	isReady := slices.ContainsFunc(view.Nodes, func(n placement.Node) bool { return n.ID == a.opts.SelfID && n.Ready })
 	awaitsSuccessor := false
 	for _, ip := range a.addresses {
 		c := ip.cloud
@@ -291,7 +292,7 @@ func (a *Agent) cloudProblem(ip *address) string {
 }
 
 // completeCloudClaim fills in this node's claim on an address, and reports whether to publish it.
-func (a *Agent) completeCloudClaim(ip *address, claim *VIPClaim) (publish bool) {
+func (a *Agent) completeCloudClaim(ip *address, claim *placement.Claim) (publish bool) {
 	c := ip.cloud
 	hook := &ip.hook
 	able := a.cloudProblem(ip) == ""

@@ -1,5 +1,5 @@
 // Package vip implements virtual IP failover: it keeps the cluster's virtual IPs on live nodes. It needs no
-// consensus. Every node learns the claims of all nodes from gossip and computes the same assignment (assign.go).
+// consensus. Every node learns the claims of all nodes from gossip and computes the same assignment (placement.AssignVIPs).
 //
 // An Agent applies this node's part of the assignment (agent.go, reconcile.go, address.go) through a VIPManager, which needs root privileges and
 // may therefore run in another process (manager.go). Three mechanisms keep an address from being on two nodes:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
@@ -139,7 +140,7 @@ func (a *Agent) updateWaits(view *ClusterView) {
 	isLastChoice := a.opts.Readiness.Decision().IsLastChoice
 	for _, ip := range a.addresses {
 		servesOtherSites := hasOtherSites && ip.Prefer != a.opts.NodeName
-		hasHolder := ip.isHeld() || ip.isClaimedByOther(view, a.opts.SelfID, func(c VIPClaim) bool { return c.Held })
+		hasHolder := ip.isHeld() || ip.isClaimedByOther(view, a.opts.SelfID, func(c placement.Claim) bool { return c.Held })
 		isUnheld := !hasHolder && !isPartitioned && ip.cloud == nil // a hook takes long, and its failure is published
 		isAbandoned := ip.unheld.Update(isUnheld) >= maxUnheldTime
 		isLinkFailing := ip.link.failing.Holds() && ip.link.isExpectedToWork(ip.state.Link)

@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"encoding/json"
 	"errors"
 	"net/netip"
 	"path/filepath"
@@ -106,4 +107,13 @@ func TestReleaseAfterPartitionSendsClientsToRemainingHolder(t *testing.T) {
 		leaving.Hold(0, InMajority)
 		s.checkOnly(s.hosts[0])
 	})
+}
+
+// The privileged process of another version sends these field names.
+func TestStateJSON(t *testing.T) {
+	t.Parallel()
+	const want = `{"Able":true,"Held":true,"Left":true,"Why":"a"}`
+	if got, err := json.Marshal(VIPState{Able: true, Held: true, Left: true, Why: "a"}); string(got) != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // minKeepTime is how long the preparation of a move may delay the response to a failure.
@@ -58,8 +60,8 @@ func (a *Agent) hasLostNode(before *ClusterView) bool {
 	if now.Connectivity != before.Connectivity || now.IsIsolated != before.IsIsolated {
 		return true
 	}
-	return slices.ContainsFunc(before.Nodes, func(n Node) bool {
-		isStillReady := slices.ContainsFunc(now.Nodes, func(other Node) bool { return other.ID == n.ID && other.Ready })
+	return slices.ContainsFunc(before.Nodes, func(n placement.Node) bool {
+		isStillReady := slices.ContainsFunc(now.Nodes, func(other placement.Node) bool { return other.ID == n.ID && other.Ready })
 		return n.Ready && n.ID != a.opts.SelfID && !isStillReady
 	})
 }

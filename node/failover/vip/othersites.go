@@ -1,6 +1,10 @@
 package vip
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/weir-lb/weir/node/failover/placement"
+)
 
 // A node that joins before the first version of the shared configuration serves its own file, which may have only a welcome page.
 // While Options.HasOtherSites says so, it is the last choice for every address, and returns those that it took for lack of another node.
@@ -16,9 +20,9 @@ func (a *Agent) updateSubstitute(ip *address, view *ClusterView, hasOtherSites b
 	case !isHere:
 		ip.isSubstitute = ip.waits // otherwise the others have left it unheld, and returning it would move it back and forth
 	}
-	ip.givesBack = isHere && ip.isSubstitute && slices.ContainsFunc(view.Nodes, func(n Node) bool {
+	ip.givesBack = isHere && ip.isSubstitute && slices.ContainsFunc(view.Nodes, func(n placement.Node) bool {
 		claim, ok := n.Claim(ip.Addr())
 		isCandidate := ok && n.Ready && n.ID != a.opts.SelfID
-		return isCandidate && claim.priority() == priorityNormal
+		return isCandidate && !claim.IsLastResort() && !claim.Waiting
 	})
 }

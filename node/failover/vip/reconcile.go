@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
@@ -65,7 +66,7 @@ func (a *Agent) assign(view *ClusterView) (plan assignment) {
 		}
 	}
 	a.doubtStaleClaims(view)
-	plan.owners = AssignVIPs(view.Nodes)
+	plan.owners = placement.AssignVIPs(view.Nodes)
 	plan.want = a.selectVIPs(func(ip *address) bool { return ip.cloud == nil && plan.owners[ip.Addr()] == a.opts.SelfID })
 	plan.want |= a.planCloudIPs(view, plan.owners)
 	plan.isContested = plan.isContested || (view.Connectivity.maybePartitioned() && plan.want != 0)

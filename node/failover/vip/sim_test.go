@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/simlan"
 	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // simNetwork is a network of nodes in simulated time. Its gossip declares a silent node dead after deadAfter.
@@ -72,9 +73,9 @@ type simHost struct {
 	frozen             chan struct{} // closed when the process resumes; nil while it runs
 	inAddOrRenew       bool          // the process freezes inside AddOrRenew
 	gossipsWhileFrozen bool          // gossip resumes before the agent does
-	claims             []VIPClaim
+	claims             []placement.Claim
 	seen               map[int]time.Time
-	receivedClaims     map[int][]VIPClaim
+	receivedClaims     map[int][]placement.Claim
 	agent              *Agent
 	acquisitions       int
 	warned             int // lost addresses that were drained while the host still had them
@@ -94,7 +95,7 @@ func newSimNetwork(t *testing.T, nodes, addresses int) *simNetwork {
 			up:             true,
 			ready:          true,
 			seen:           map[int]time.Time{},
-			receivedClaims: map[int][]VIPClaim{},
+			receivedClaims: map[int][]placement.Claim{},
 			addr:           netip.AddrFrom4([4]byte{10, 0, 0, byte(firstHostOctet + i)}),
 		}
 		h.nic = s.lan.Attach(netip.PrefixFrom(h.addr, 24))
@@ -158,7 +159,7 @@ func (s *simNetwork) startWith(h *simHost, change func(*Options)) {
 		GossipVIPClaims: func(msg string) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			h.claims = DecodeClaims(msg)
+			h.claims = placement.DecodeClaims(msg)
 		},
 		DrainIPs: func(addrs []netip.Addr, lost bool) func() {
 			if !lost {
@@ -187,7 +188,7 @@ func (s *simNetwork) startWith(h *simHost, change func(*Options)) {
 	agent := New(o)
 	s.withLock(func() {
 		h.agent = agent
-		h.claims = DecodeClaims(agent.InitialClaims())
+		h.claims = placement.DecodeClaims(agent.InitialClaims())
 	})
 	h.agent.Start()
 }
@@ -233,7 +234,7 @@ func (h *simHost) view() ClusterView {
 		timeout = unconfirmedAfter
 	}
 	for _, o := range h.hosts {
-		n := Node{ID: fmt.Sprint("node", o.id), Name: fmt.Sprint("node", o.id), NotReadyReason: "is dead", Claims: h.receivedClaims[o.id]}
+		n := placement.Node{ID: fmt.Sprint("node", o.id), Name: fmt.Sprint("node", o.id), NotReadyReason: "is dead", Claims: h.receivedClaims[o.id]}
 		if o.left {
 			left++
 		} else if o == h || time.Since(h.seen[o.id]) < timeout {

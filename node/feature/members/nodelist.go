@@ -8,7 +8,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // ListNodes returns the nodes recorded in the replicated state, plus those that only gossip knows so far, sorted by name. It
@@ -61,7 +61,7 @@ func ListNodes(c clusterAPI) []admin.Node {
 			m.NotReadyReason = capability.Faults(g.Faults).Reason()
 		}
 		if g.Alive {
-			m.VirtualIPs = vip.HeldVIPs(g.Addresses)
+			m.VirtualIPs = placement.HeldVIPs(g.Addresses)
 		}
 	}
 	own := nodeFor(self)

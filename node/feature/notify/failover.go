@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 const (
@@ -64,7 +64,7 @@ func (s *Service) watchFailovers(ctx context.Context) {
 		return
 	}
 	for tick.Await(ctx, s.scaled(failoverPollInterval)) {
-		var claimants []vip.Node
+		var claimants []placement.Node
 		if len(s.cluster.Config().Addresses) > 0 {
 			self, others := s.failover.Nodes()
 			claimants = append(others, self)
@@ -73,7 +73,7 @@ func (s *Service) watchFailovers(ctx context.Context) {
 	}
 }
 
-func (w *failoverWatch) update(now time.Time, nodes []admin.Node, claimants []vip.Node) {
+func (w *failoverWatch) update(now time.Time, nodes []admin.Node, claimants []placement.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.holders == nil {
@@ -143,7 +143,7 @@ func (w *failoverWatch) forget(now time.Time, nodes []admin.Node) {
 }
 
 // faultOf returns why a node would lose its addresses against the operator's will, or "".
-func faultOf(n *admin.Node, claimants []vip.Node) string {
+func faultOf(n *admin.Node, claimants []placement.Node) string {
 	switch {
 	case n.Stopped, n.Draining:
 		return ""
@@ -154,8 +154,8 @@ func faultOf(n *admin.Node, claimants []vip.Node) string {
 	case n.IsImpaired():
 		return "is impaired"
 	}
-	i := slices.IndexFunc(claimants, func(other vip.Node) bool { return other.ID == n.ID })
-	if i >= 0 && slices.ContainsFunc(claimants[i].Claims, vip.VIPClaim.IsLastResort) {
+	i := slices.IndexFunc(claimants, func(other placement.Node) bool { return other.ID == n.ID })
+	if i >= 0 && slices.ContainsFunc(claimants[i].Claims, placement.Claim.IsLastResort) {
 		return "has lost its link, or its hook has failed"
 	}
 	return ""

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // sender observes and delivers like a channel, on a clock of its own.
@@ -246,12 +246,12 @@ func TestOnlyMoveFromFailedHolderIsFailover(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		holder admin.Node
-		claim  vip.VIPClaim
+		claim  placement.Claim
 		want   string
 	}{
 		"a crash":              {want: "node lb1 is unreachable"},
 		"a fault":              {holder: admin.Node{Alive: true, NotReadyReason: "fails a check"}, want: "node lb1 fails a check"},
-		"a lost link":          {admin.Node{Alive: true}, vip.VIPClaim{LinkFailed: true}, "node lb1 has lost its link, or its hook has failed"},
+		"a lost link":          {admin.Node{Alive: true}, placement.Claim{LinkFailed: true}, "node lb1 has lost its link, or its hook has failed"},
 		"a shutdown":           {holder: admin.Node{Stopped: true}},
 		"a drain":              {holder: admin.Node{Alive: true, Draining: true}},
 		"a preferred node":     {holder: admin.Node{Alive: true, Ready: true}},
@@ -265,7 +265,7 @@ func TestOnlyMoveFromFailedHolderIsFailover(t *testing.T) {
 		w.update(now, []admin.Node{holding("lb1")}, nil)
 		w.update(now, []admin.Node{holding("lb2")}, nil)
 		tt.holder.ID = "lb1"
-		w.update(now.Add(time.Second), []admin.Node{tt.holder, holding("lb2")}, []vip.Node{{ID: "lb1", Claims: []vip.VIPClaim{tt.claim}}})
+		w.update(now.Add(time.Second), []admin.Node{tt.holder, holding("lb2")}, []placement.Node{{ID: "lb1", Claims: []placement.Claim{tt.claim}}})
 		l := ledger{}
 		w.addTo(l, now)
 		if got := l["virtual_ip_failover/10.0.0.9/lb1"].Problem.Cause; got != tt.want {

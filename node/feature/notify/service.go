@@ -26,7 +26,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/failover/vip"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/internal/memo"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -59,7 +59,7 @@ type clusterAPI interface {
 
 // failoverAPI is the part of failover.Service that the feature uses.
 type failoverAPI interface {
-	Nodes() (self vip.Node, others []vip.Node)
+	Nodes() (self placement.Node, others []placement.Node)
 }
 
 // Service implements the feature. It is safe for concurrent use.

@@ -1,10 +1,10 @@
-package vip
+package placement
 
 import "net/netip"
 
-// VIPClaim is what a node advertises in gossip about one virtual IP or client-facing address. A claim implies that the
+// Claim is what a node advertises in gossip about one virtual IP or client-facing address. A claim implies that the
 // node can hold the address: its configuration lists it and the interface is up.
-type VIPClaim struct {
+type Claim struct {
 	Addr            netip.Addr
 	Held            bool
 	NodeIsPreferred bool // the address's "prefer" parameter names this node
@@ -23,9 +23,9 @@ type VIPClaim struct {
 }
 
 // IsLastResort reports whether the node takes the address only if no other node can.
-func (c VIPClaim) IsLastResort() bool { return c.HookFailed || c.LinkFailed }
+func (c Claim) IsLastResort() bool { return c.HookFailed || c.LinkFailed }
 
-// Flags in the first byte of an encoded VIPClaim.
+// Flags in the first byte of an encoded Claim.
 const (
 	claimFlagIPv6 = 1 << iota // the address that follows has 16 bytes instead of 4
 	claimFlagHeld
@@ -36,12 +36,12 @@ const (
 	claimFlagUpgrading
 	claimFlagGatewayAnswers
 
-	// claimFlagsWaiting, without claimFlagHeld, encodes VIPClaim.Waiting.
+	// claimFlagsWaiting, without claimFlagHeld, encodes Claim.Waiting.
 	claimFlagsWaiting = claimFlagHookFailed | claimFlagUnconfirmed
 )
 
 // EncodeClaims serializes claims for the node's gossip metadata.
-func EncodeClaims(list []VIPClaim) string {
+func EncodeClaims(list []Claim) string {
 	var b []byte
 	for _, c := range list {
 		var flags byte
@@ -66,7 +66,7 @@ func EncodeClaims(list []VIPClaim) string {
 }
 
 // DecodeClaims is the inverse of EncodeClaims. It stops at a truncated claim.
-func DecodeClaims(text string) (list []VIPClaim) {
+func DecodeClaims(text string) (list []Claim) {
 	for len(text) > 0 {
 		flags := text[0]
 		size := 4
@@ -81,7 +81,7 @@ func DecodeClaims(text string) (list []VIPClaim) {
 		if isWaiting {
 			flags &^= claimFlagsWaiting
 		}
-		list = append(list, VIPClaim{
+		list = append(list, Claim{
 			Addr:            addr,
 			Held:            flags&claimFlagHeld != 0,
 			NodeIsPreferred: flags&claimFlagPreferred != 0,

@@ -1,4 +1,4 @@
-package vip
+package placement
 
 import (
 	"bytes"
@@ -8,26 +8,6 @@ import (
 	"net/netip"
 	"slices"
 )
-
-// Node is a cluster member with its claims on virtual IPs.
-type Node struct {
-	ID             string
-	Name           string
-	NotReadyReason string // why Ready is false, for log messages
-	Alive          bool
-	Unreachable    bool       // the node is not alive, and has not announced its shutdown
-	Ready          bool       // the node accepts clients
-	Claims         []VIPClaim // the held addresses are in the order in which the node acquired them
-}
-
-// Claim returns the node's claim on a virtual IP, if it has one.
-func (n *Node) Claim(a netip.Addr) (VIPClaim, bool) {
-	i := slices.IndexFunc(n.Claims, func(c VIPClaim) bool { return c.Addr == a && !c.IsNodeOwnAddr })
-	if i < 0 {
-		return VIPClaim{}, false
-	}
-	return n.Claims[i], true
-}
 
 // AssignVIPs chooses a node for each address that some ready node can hold. It depends only on the nodes' claims, so all
 // nodes with the same view compute the same result:
@@ -82,7 +62,7 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 	}
 	for _, n := range nodes {
 		position := func(a netip.Addr) int {
-			return slices.IndexFunc(n.Claims, func(c VIPClaim) bool { return c.Addr == a })
+			return slices.IndexFunc(n.Claims, func(c Claim) bool { return c.Addr == a })
 		}
 		slices.SortFunc(p.addrsByNode[n.ID], func(a, b netip.Addr) int { return cmp.Compare(position(a), position(b)) })
 	}
@@ -105,7 +85,7 @@ const (
 	priorityNormal
 )
 
-func (c VIPClaim) priority() claimPriority {
+func (c Claim) priority() claimPriority {
 	switch {
 	case c.IsLastResort():
 		return priorityLastResort

@@ -1,7 +1,6 @@
-package vip
+package placement
 
 import (
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -18,7 +17,7 @@ func parseNodes(text string) (nodes []Node) {
 		n := Node{ID: strings.TrimSuffix(id, "-"), Ready: !strings.HasSuffix(id, "-")}
 		for a := range strings.SplitSeq(list, ",") {
 			if a != "" {
-				n.Claims = append(n.Claims, VIPClaim{
+				n.Claims = append(n.Claims, Claim{
 					Addr:            netip.MustParseAddr("10.0.0." + strings.TrimRight(a, "*!")),
 					Held:            strings.Contains(a, "*"),
 					NodeIsPreferred: strings.Contains(a, "!"),
@@ -73,7 +72,7 @@ func TestAssignInvariants(t *testing.T) {
 		for i := range nodes {
 			nodes[i] = Node{ID: fmt.Sprint("node", i, "-", seed), Ready: true}
 			for a := range addresses {
-				nodes[i].Claims = append(nodes[i].Claims, VIPClaim{Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(a)})})
+				nodes[i].Claims = append(nodes[i].Claims, Claim{Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(a)})})
 			}
 		}
 		applyAssignment(nodes, AssignVIPs(nodes))
@@ -149,7 +148,7 @@ func applyAssignment(nodes []Node, owners map[netip.Addr]string) {
 
 func TestClaims(t *testing.T) {
 	t.Parallel()
-	list := []VIPClaim{
+	list := []Claim{
 		{Addr: netip.MustParseAddr("192.168.33.20"), Held: true}, {Addr: netip.MustParseAddr("2001:db8::20"), NodeIsPreferred: true},
 		{Addr: netip.MustParseAddr("203.0.113.21"), IsNodeOwnAddr: true},
 	}
@@ -159,14 +158,5 @@ func TestClaims(t *testing.T) {
 	}
 	if got := DecodeClaims(text[:len(text)-1]); !slices.Equal(got, list[:2]) {
 		t.Errorf("truncated claims were decoded as %v", got)
-	}
-}
-
-// The privileged process of another version sends these field names.
-func TestStateJSON(t *testing.T) {
-	t.Parallel()
-	const want = `{"Able":true,"Held":true,"Left":true,"Why":"a"}`
-	if got, err := json.Marshal(VIPState{Able: true, Held: true, Left: true, Why: "a"}); string(got) != want {
-		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }
