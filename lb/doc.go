@@ -160,6 +160,8 @@
 // trace.go keeps the traces of "weir requests". Code that blocks a request calls BeginWait (request/wait.go), and code that refuses one
 // names its directive (request/refusal.go).
 //
+// Package outcome defines what an error is. proxy/outcome.go classifies each attempt when it ends, and Request.Outcome the request.
+//
 // Package otel traces requests and upstream attempts through the hooks of request/observer.go.
 //
 // explain.go runs a hypothetical request through the same path, up to the pick, and reports each step.

@@ -2,36 +2,25 @@
 // cluster, and handles reloads, binary upgrades and shutdown. It holds the lifecycle and the wiring; the features are in
 // its subpackages.
 //
-//	admin       the frame of the admin API: features, routes, roles, errors, queries of all nodes
+//	admin       the frame of the admin API: features, routes, roles, errors, queries of all nodes; raftwriter commits its changes
 //	feature/*   one package per feature, with its model, controller, routes, health problems and metrics; features.go lists them
 //	monitor     status, health summary, traffic and traces; it merges the problems and events of the features
 //	history     the last 24 hours of statistics and events, and the archive of them that survives a node
 //	control     the control socket, and the client for it and for servers on the network
 //	apiport     the TLS port of api_listen
-//	cluster     membership: starts and stops Raft and gossip
+//	cluster     membership and RPC: starts and stops Raft and gossip
 //	capability  what a node can do; everything that selects or waits for nodes uses it
 //	store       replicated documents: certificates, shared configurations, releases
-//	transport   authenticated node-to-node RPC
-//	vip         virtual IPs, and the addresses on the loopback interface
-//	bgp         announces addresses to routers
-//	statesync   moves state between the balancer and the cluster
+//	transport   authenticated node-to-node RPC; jsonrename has the names in its JSON
+//	failover    whether the node takes traffic, and the virtual IPs, BGP routes and DNS answers that follow from that
 //	poolsync    keeps upstreams in step with DNS, Consul and Kubernetes, and equal on all nodes
+//	statesync   moves runtime changes, health results, sessions and keys between the balancer and the cluster
 //	setup       the files and the token of "weir cluster init" and "weir cluster join"
 //	bundle      a configuration packed with the files that it names
-//	ingress     translates Kubernetes Ingresses into http and stream blocks
 //	preflight   tests a version of the shared configuration before its activation
 //	configcheck tests a version without a node, for "weir config check"
-//	privsep     the worker user and the privileged process
-//	upgrade     zero-downtime handover to a new binary
-//	replica     shares state between the old and new processes of an upgrade
-//	pidfile     pid files
-//	fdpass      passing file descriptors between processes
-//
-// internal/readiness decides whether the node takes traffic, and internal/reach finds out which upstreams it reaches.
-// internal/steering keeps connections alive while an address moves, through the kernel rules of internal/steerer.
-// internal/migration adopts a data directory that a release before 0.3.0 has used.
-//
-// Only "weir ingress" has the feature ingresscontroller, which follows the objects of a Kubernetes cluster.
+//	ingress     translates Kubernetes Ingresses into http and stream blocks; ingresscontroller follows the objects of a Kubernetes cluster
+//	process/*   privsep, the privileged process; upgrade, the handover to a new binary; replica, the state of its old processes
 //
 // # Lifecycle
 //
@@ -69,7 +58,7 @@
 //	1  request  cmd/weir/cli/upstream.go calls the control socket through control/client.go
 //	2  decode   admin/table.go finds the route, checks the role and decodes the body;
 //	            the route is in feature/servers/routes.go
-//	3  plan     admin/write.go catches up with all acknowledged changes, and
+//	3  plan     admin/raftwriter/writer.go catches up with all acknowledged changes, and
 //	            feature/servers/editor.go turns the request into a Raft command or rejects it
 //	4  propose  consensus/propose.go waits for a leader and forwards the command;
 //	            consensus/rpchandler.go receives it there
