@@ -215,14 +215,14 @@ func libraryUsers() map[string][]string {
 		"go.yaml.in/yaml/v2":                       {"cluster-test"},
 		"go.yaml.in/yaml/v3":                       {"discovery/kube", "cluster-test"},
 		"github.com/getkin/kin-openapi":            {"cluster-test"},
-		"google.golang.org/grpc":                   {"cluster-test", "lb/otel"},
-		"go.opentelemetry.io/proto/otlp":           {"lb/otel"},
+		"google.golang.org/grpc":                   {"cluster-test", "lb/tests/observability"},
+		"go.opentelemetry.io/proto/otlp":           {"lb/tests/observability"},
 		"github.com/zitadel/oidc/v3":               {"cluster-test"},
 		"github.com/chromedp/chromedp":             {"cluster-test"},
 		"github.com/nginxinc/nginx-plus-go-client": {"cluster-test"},
 		"github.com/oschwald/maxminddb-golang/v2":  {"lb/variable"},
-		"google.golang.org/genproto":               {"lb/otel"},
-		"google.golang.org/protobuf":               {"lb/otel"},
+		"google.golang.org/genproto":               {"lb/tests/observability"},
+		"google.golang.org/protobuf":               {"lb/otel", "lb/tests/observability"},
 		"github.com/dunglas/httpsfv":               {"lb/cache"},
 		"github.com/maxmind/mmdbwriter":            {"lb"},
 		"github.com/vishvananda/netlink":           {"node/failover/vip", "node/failover/arptable", "node/failover/nft", "node/failover/steerer"},
@@ -245,7 +245,8 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		}
 		for _, path := range s.imports() {
 			for library, dirs := range homes {
-				if (path == library || strings.HasPrefix(path, library+"/")) && !slices.Contains(dirs, user) {
+				isAllowed := slices.Contains(dirs, user) || slices.Contains(dirs, s.dir)
+				if (path == library || strings.HasPrefix(path, library+"/")) && !isAllowed {
 					t.Errorf("%s imports %s, which only %s may import", s.path, path, strings.Join(dirs, ", "))
 				}
 			}

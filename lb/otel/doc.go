@@ -13,5 +13,5 @@
 // full, spans are dropped and counted.
 //
 // The OpenTelemetry SDK is not used, because it takes 6 MB of memory even when idle and allocates for every span. The
-// tests decode the output with the official protocol definitions.
+// tests in lb/tests/observability decode the output with the official protocol definitions.
 package otel

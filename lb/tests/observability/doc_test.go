@@ -1,2 +1,2 @@
-// Package observability tests logs, statistics and explanations of requests.
+// Package observability tests logs, statistics, explanations of requests and OpenTelemetry tracing (otel_*).
 package observability

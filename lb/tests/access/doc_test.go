@@ -1,2 +1,0 @@
-// Package access tests authentication and the limits on requests and connections.
-package access

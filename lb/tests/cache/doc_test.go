@@ -1,2 +1,0 @@
-// Package cache tests the proxy cache and its purges.
-package cache

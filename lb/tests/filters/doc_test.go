@@ -1,2 +1,0 @@
-// Package filters tests compression, ranges, subrequests and the other response filters.
-package filters

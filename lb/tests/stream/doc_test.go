@@ -1,2 +1,0 @@
-// Package stream tests TCP and UDP sessions.
-package stream
