@@ -11,11 +11,13 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/http3"
-	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/multiplex"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
 )
+
+// testTimeout limits every wait in real time.
+const testTimeout = 30 * time.Second
 
 // brokenHandler panics in the method with the given name.
 type brokenHandler struct {
@@ -54,7 +56,7 @@ func TestPanicClosesConn(t *testing.T) {
 	site := httptest.NewTLSServer(nil) // for its certificate
 	site.Close()
 	config := &tls.Config{Certificates: site.TLS.Certificates, NextProtos: []string{"h3"}, InsecureSkipVerify: true}
-	timeouts := &quic.Config{HandshakeIdleTimeout: lbtest.Timeout, MaxIdleTimeout: 2 * lbtest.Timeout, RequireStreamCreditRelease: true}
+	timeouts := &quic.Config{HandshakeIdleTimeout: testTimeout, MaxIdleTimeout: 2 * testTimeout, RequireStreamCreditRelease: true}
 	ln, err := quic.ListenAddr("127.0.0.1:0", config, timeouts)
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package http3_test
 
 import (
+	"bytes"
 	"crypto/tls"
 	"io"
 	"math"
@@ -11,13 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quic-go/qpack"
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 	"github.com/quic-go/quic-go/testutils/simnet"
 
 	"github.com/weir-lb/weir/lb/http3"
 	"github.com/weir-lb/weir/lb/internal/window"
-	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/multiplex"
 )
 
@@ -119,7 +120,7 @@ func TestWindowsGrowOnlyWithinBudget(t *testing.T) {
 				_ = s.Sleep(time.Hour)
 			})
 			for range uploads {
-				s := openStream(t, client, lbtest.HTTP3Request("POST /")+string(quicvarint.Append([]byte{0}, 1<<30)))
+				s := openStream(t, client, headersFrame("POST")+string(quicvarint.Append([]byte{0}, 1<<30)))
 				go func() {
 					chunk := make([]byte, 16<<10)
 					for n, err := s.Write(chunk); err == nil; n, err = s.Write(chunk) {
@@ -151,7 +152,7 @@ func TestPingsKeepOnlyActiveConnectionOpen(t *testing.T) {
 				s.Request.Response.Status = 204
 				_ = s.WriteHeader(&multiplex.ResponseHeaderOptions{EndStream: true})
 			})
-			s := openStream(t, client, lbtest.HTTP3Request("GET /"))
+			s := openStream(t, client, headersFrame("GET"))
 			s.Close()
 			if response, err := io.ReadAll(s); err != nil || len(response) == 0 {
 				t.Fatalf("idle timeout %v: got %q, %v", idleTimeout, response, err)
@@ -165,4 +166,14 @@ func TestPingsKeepOnlyActiveConnectionOpen(t *testing.T) {
 			}
 		})
 	}
+}
+
+// headersFrame returns the HEADERS frame of a request for "/". Importing lbtest for it would compile the balancer a second time.
+func headersFrame(method string) string {
+	var block bytes.Buffer
+	encoder := qpack.NewEncoder(&block)
+	for _, f := range [][2]string{{":method", method}, {":scheme", "https"}, {":path", "/"}, {":authority", "a"}} {
+		_ = encoder.WriteField(qpack.HeaderField{Name: f[0], Value: f[1]}) // writing to a bytes.Buffer never fails
+	}
+	return string(quicvarint.Append([]byte{1}, uint64(block.Len()))) + block.String()
 }

@@ -3,12 +3,12 @@ package oidc_test
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
@@ -89,9 +89,14 @@ func TestBackendsGetNoLoginCookie(t *testing.T) {
 func TestBackendsOfOtherProtocolsGetNoLoginCookie(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
-	locations := "location /grpc { grpc_pass " + fixture.H2CBackend(t, func(w http.ResponseWriter, r *http.Request) {
+	h2c := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("Cookie"))
-	}) + "; }"
+	}))
+	h2c.Config.Protocols = &http.Protocols{}
+	h2c.Config.Protocols.SetUnencryptedHTTP2(true)
+	h2c.Start()
+	t.Cleanup(h2c.Close)
+	locations := "location /grpc { grpc_pass " + h2c.Listener.Addr().String() + "; }"
 	for _, protocol := range lbtest.CGIProtocols() {
 		backend := lbtest.StartCGIBackend(t, protocol, func(c *lbtest.Call) { c.Exit("Status: 200\r\n\r\n" + c.Param("HTTP_COOKIE")) })
 		locations += fmt.Sprintf("location /%[1]s { %[1]s_pass %[2]s; }", protocol, backend.Addr())
