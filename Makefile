@@ -28,11 +28,11 @@ export WEIR_TEST_GOFLAGS := $(BUILDFLAGS)
 export CGO_ENABLED := 0
 
 # Keeps tests that run as root out of the host's /var/lib/weir and /var/log/weir.
-ISOLATE := sh "$(CURDIR)/cluster-test/isolate.sh"
+ISOLATE := sh "$(CURDIR)/cluster-test/scripts/isolate.sh"
 
 # The timeout allows for a cold build cache, because some tests build weir. `make lint` runs vet. Results are cached, except in the
 # packages that run other programs; TESTFLAGS=-count=1 runs all tests again.
-TOOLEXEC = -toolexec 'sh "$(CURDIR)/cluster-test/toolexec.sh"'
+TOOLEXEC = -toolexec 'sh "$(CURDIR)/cluster-test/scripts/toolexec.sh"'
 RUNTESTS = "$(CURDIR)/bin/runtests"
 TESTARGS = $(GO) test $(BUILDFLAGS) $(TOOLEXEC) -vet=off -timeout 30m
 GOTEST   = $(ISOLATE) $(RUNTESTS) $(TESTARGS)
@@ -41,7 +41,7 @@ GOTEST   = $(ISOLATE) $(RUNTESTS) $(TESTARGS)
 GOTEST_OF = $(ISOLATE) $(RUNTESTS) $(1) -packages '$(2)' $(TESTARGS)
 
 # For the targets that select tests by name, and whose tests print their own results. It fails if no test matches.
-GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(ISOLATE) $(RUNTESTS) -stdout $(TESTARGS) -count=1
+GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/scripts/require-tests.sh" $(ISOLATE) $(RUNTESTS) -stdout $(TESTARGS) -count=1
 
 # Environments that enable the slow tests, the timed tests and the failure scenarios.
 SLOW      := WEIR_SLOW_TESTS=1
