@@ -1,6 +1,7 @@
 //go:build !race
 
-// With the race detector, one use of synctest would put all the real-time clusters of this package on one thread; see the Makefile.
+// With the race detector, one use of synctest would put all the real-time clusters of this package on one thread; see
+// cluster-test/scripts/race.sh.
 
 package node
 

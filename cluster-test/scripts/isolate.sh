@@ -17,6 +17,7 @@ trap '[ -z "$created" ] || find $created -depth -type d -empty -delete' EXIT
 trap 'exit 130' INT TERM
 
 if unshare --mount true 2>/dev/null; then
+	# shellcheck disable=SC2016 # the inner shell expands them
 	unshare --mount sh -c 'for dir in $0; do mount -t tmpfs -o mode=755 tmpfs "$dir"; done; exec "$@"' "$dirs" "$@"
 else
 	"$@" # many containers deny namespaces even to root
