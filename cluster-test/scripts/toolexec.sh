@@ -3,7 +3,11 @@
 #
 # Runs Go's tools at a low priority, so that they do not starve the clusters of tests that already run. It also keeps the latest test
 # binary of each package and set of linker flags, because the go command would link it again for every run. `make clean` removes them.
-export GOGC=200 # saves the compiler a tenth of its time
+
+# The compiler saves a tenth to a quarter of its time if it collects garbage only at a limit that few packages reach. The linker would
+# reach it.
+export GOGC=200
+[ "${1##*/}" != compile ] || export GOGC=off GOMEMLIMIT=768MiB
 [ "${1##*/}" = link ] || exec nice "$@"
 
 output='' id='' flags='' previous=''
