@@ -20,10 +20,18 @@ MAKEOVERRIDES =
 VCS := $(shell git rev-parse HEAD >/dev/null 2>&1 && echo true || echo false)
 
 # The tests, the programs that they build (see internal/testing/testbuild), the demo and the linters all use these flags, so that each package
-# is compiled once. With cmd/weir/default.pgo, every dependency would be compiled a second time. The control plane is compiled without
-# inlining and debug information, which halves its compile time: each of its packages instantiates the generic types of all its imports.
+# is compiled once. With cmd/weir/default.pgo, every dependency would be compiled a second time. No package has debug information, which
+# the linker would drop anyway.
+#
+# QUICK_PKG is also compiled without inlining. That halves the compile time of the control plane, where each package instantiates the
+# generic types of all its imports. Do not list the request path, or the tests in lb/tests that measure its allocations.
+QUICK_OWN  := api/... cluster-test/... cmd/... consensus discovery/... examples/... gossip node/... internal/testing/nodetest \
+              $(addprefix lb/tests/,directives exchange observability protocols proxy upstreams)
+QUICK_DEPS := $(addprefix github.com/,chromedp getkin go-json-experiment miekg osrg prometheus vishvananda zitadel) \
+              go.opentelemetry.io go.yaml.in google.golang.org/grpc google.golang.org/protobuf/internal
+QUICK_PKG  := $(addprefix github.com/weir-lb/weir/,$(QUICK_OWN)) $(addsuffix /...,$(QUICK_DEPS))
 QUICK_COMPILE := -l -dwarf=false -c=1
-BUILDFLAGS := -trimpath -pgo=off $(foreach dir,api cluster-test cmd node,'-gcflags=github.com/weir-lb/weir/$(dir)/...=$(QUICK_COMPILE)')
+BUILDFLAGS := -trimpath -pgo=off -gcflags=all=-dwarf=false $(foreach pattern,$(QUICK_PKG),'-gcflags=$(pattern)=$(QUICK_COMPILE)')
 WITH_BUILDFLAGS = GOFLAGS="$$($(GO) env GOFLAGS) $(BUILDFLAGS)"
 export WEIR_TEST_GOFLAGS := $(BUILDFLAGS)
 export CGO_ENABLED := 0
