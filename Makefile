@@ -10,7 +10,7 @@ CYCLONEDX   ?= github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 FUZZTIME    ?= 10s
 
 # The go command starts the packages in this order, so those that take longest come first.
-PKG ?= ./cluster-test/e2e/... ./cmd/... ./cluster-test/... ./consensus ./node/feature/rollout ./node/statesync ./node/failover/vip ./...
+PKG ?= ./cluster-test/e2e/... ./cmd/... ./cluster-test/... ./consensus ./node/feature/rollout ./node/poolsync ./node/failover/vip ./...
 
 # Keep these variables out of the environment of the tests.
 unexport PKG TESTFLAGS

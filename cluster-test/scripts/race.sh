@@ -16,7 +16,7 @@ one_thread='-parallel 1 -cpu 1'
 
 # These packages only parse files or drive other programs, and are not compiled.
 excluded='config|config/reference|cluster-test/(aging|animation|apishape|bench|compare|machines|matrix|packaging|planted|repository|search)'
-uses_fake_time='testing/(synctest|simhost|nodetest)'
+uses_fake_time='testing/(synctest|simhost|simnode|nodetest)'
 
 export CGO_ENABLED=1
 export GORACE='halt_on_error=1 atexit_sleep_ms=0' # by default, each test binary would sleep for a second before it exits
