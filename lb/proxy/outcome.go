@@ -100,7 +100,11 @@ func (x *upstreamFetch) isGRPC() bool {
 	if x.fetcher.upstreamKind == config.KindGRPC {
 		return true
 	}
-	return x.r.MethodID == request.MethodPost && bytes.HasPrefix(x.responseType(), []byte(grpcType))
+	if x.r.MethodID != request.MethodPost {
+		return false
+	}
+	contentType, _ := x.r.UpstreamHeader.Get(request.HeaderContentType) // every POST pays for this, so the value is not parsed
+	return bytes.HasPrefix(contentType, []byte(grpcType))
 }
 
 // needsGRPCStatus reports whether the response is incomplete without a gRPC status. gRPC-Web has it in the body.
