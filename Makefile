@@ -69,7 +69,7 @@ need-go:
 	@$(SCRIPT)/require.sh go
 
 runtests: need-go # build the program that reports on go test
-	@[ -e $(RUNTESTS) ] || echo 'compiling the tests; the first run takes about 12 minutes on two cores'
+	@[ -e $(RUNTESTS) ] || echo 'compiling the tests; the first run takes about 8 minutes on two cores'
 	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o $(RUNTESTS) ./internal/testing/runtests
 
 ##@ Everyday targets
