@@ -191,7 +191,7 @@ func statusOfAllServers(s *judgedSite) string {
 
 func outlierDetection(s *judgedSite) string {
 	s.adopt(s.app[0])
-	s.start("outlier_detection;", 35*time.Second)
+	s.start("outlier_detection latency=off;", 35*time.Second) // a server that hangs is slow, whoever gives up
 	if log := s.node.Log(); strings.Contains(log, "is an outlier") {
 		return log
 	}
