@@ -126,6 +126,11 @@ var (
 		"Total failed attempts to proxy to an upstream server.",
 		[]string{"server", "upstream"},
 	}
+	serverErrorsTotal = metricSpec{
+		"weir_upstream_server_errors_total",
+		"Total errors of an upstream server, including truncated responses and gRPC errors.",
+		[]string{"server", "upstream"},
+	}
 	serverHealthChecksTotal = metricSpec{
 		"weir_upstream_server_checks_total",
 		"Total health checks that this node sent to an upstream server, by outcome.",

@@ -137,6 +137,7 @@ func writeServerTraffic(w *metricsWriter, servers []serverSample) {
 	write(serverActiveRequests, gaugeType, func(s serverSample) uint64 { return uint64(s.ActiveRequests) })
 	write(serverRequestsTotal, counterType, func(s serverSample) uint64 { return s.Requests })
 	write(serverFailsTotal, counterType, func(s serverSample) uint64 { return s.Fails })
+	write(serverErrorsTotal, counterType, func(s serverSample) uint64 { return s.Outcomes.Errors })
 	write(serverUnavailableTotal, counterType, func(s serverSample) uint64 { return s.TimesDisabled })
 	w.beginFamily(serverResponsesTotal, counterType)
 	for _, s := range servers {
