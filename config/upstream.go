@@ -57,6 +57,11 @@ type Upstream struct {
 	PreferLocality LocalityPreference
 }
 
+// HasAffinity reports whether a client or a key keeps its server, so that the servers get different requests.
+func (u *Upstream) HasAffinity() bool {
+	return u.Sticky.Kind != NotSticky || u.Method.Kind == Hash || u.Method.Kind == IPHash
+}
+
 // UpstreamServer is one server line of an upstream, with its parsed address.
 type UpstreamServer struct {
 	Pos     Pos

@@ -10,11 +10,14 @@ import (
 
 // behavior is how a server responds to a kind of request.
 type behavior struct {
-	name    string
-	request request
-	serve   http.HandlerFunc
-	isUsual bool // all servers have always behaved so
+	name        string
+	request     request
+	serve       http.HandlerFunc
+	isUsual     bool   // all servers have always behaved so
+	readTimeout string // the default is 1s
 }
+
+var shortBody = behavior{name: "short body", serve: respondThen(abort, "Content-Length", "5000")}
 
 // serverFailures are the server's fault.
 var serverFailures = []behavior{
@@ -23,7 +26,7 @@ var serverFailures = []behavior{
 	{name: "closed before the header", serve: abort},
 	{name: "no header in time", serve: awaitDisconnect},
 	{name: "invalid length", serve: respondRaw("HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n")},
-	{name: "short body", serve: respondThen(abort, "Content-Length", "5000")},
+	shortBody,
 	{name: "short large body", serve: respondRaw("HTTP/1.1 200 OK\r\nContent-Length: 500000\r\n\r\n" + strings.Repeat("x", 70<<10))},
 	{name: "no last chunk", serve: respondThen(abort)},
 	{name: "invalid chunk", serve: respondRaw("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\nzz\r\n")},
@@ -32,6 +35,7 @@ var serverFailures = []behavior{
 	{name: "gRPC UNAVAILABLE at once", request: grpcCall, serve: grpcTrailersOnly("14")},
 	{name: "gRPC DEADLINE_EXCEEDED early", request: grpcCallWithin("5S"), serve: grpcTrailer("4")},
 	{name: "gRPC without status", request: grpcCall, serve: respondThen(func(http.ResponseWriter, *http.Request) {}, "Content-Type", grpcType)},
+	{name: "gRPC call with a deadline stalls", request: grpcCallWithin("8S"), serve: respondThen(awaitDisconnect, "Content-Type", grpcType)},
 	{name: "gRPC stream reset", request: grpcCall, serve: respondThen(abort, "Content-Type", grpcType)},
 }
 
@@ -42,6 +46,7 @@ var healthyBehaviors = []behavior{
 	{name: "client leaves before the header", request: request{timeout: time.Millisecond}, serve: awaitDisconnect},
 	{name: "client leaves the body", request: request{timeout: 20 * time.Millisecond}, serve: respondThen(awaitDisconnect)},
 	{name: "idle event stream", serve: respondThen(awaitDisconnect, "Content-Type", "text/event-stream")},
+	{name: "idle NDJSON stream", serve: respondThen(awaitDisconnect, "Content-Type", "application/x-ndjson")},
 	{name: "idle gRPC stream", request: grpcCall, serve: respondThen(awaitDisconnect, "Content-Type", grpcType)},
 	{name: "gRPC NOT_FOUND", request: grpcCall, serve: grpcTrailer("5")},
 	{name: "gRPC UNIMPLEMENTED", request: grpcCall, serve: grpcTrailersOnly("12")},

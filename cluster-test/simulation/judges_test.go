@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -35,11 +36,13 @@ func TestEveryJudgeNoticesEveryFailure(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	for _, b := range serverFailures {
-		runJudges(t, b, judges, func(s *judgedSite, judge judge) {
-			if judge(s) == "" {
-				s.T.Error("the failure was not noticed")
-			}
-		})
+		runJudges(t, b, judges, expectComplaint)
+	}
+}
+
+func expectComplaint(s *judgedSite, judge judge) {
+	if judge(s) == "" {
+		s.T.Error("the failure was not noticed")
 	}
 }
 
@@ -95,11 +98,13 @@ type judgedSite struct {
 	behavior
 	node        *nodetest.Node
 	app, next   []*nodetest.Backend
+	method      string // the directive for the balancing method
+	affectsAll  bool   // all requests are those of the behavior
 	stopTraffic func()
 }
 
 func newJudgedSite(c *nodetest.Cluster, b behavior) *judgedSite {
-	s := &judgedSite{Cluster: c, behavior: b, node: c.Nodes[0], stopTraffic: func() {}}
+	s := &judgedSite{Cluster: c, behavior: b, node: c.Nodes[0], method: "random;", stopTraffic: func() {}}
 	s.app = []*nodetest.Backend{c.AddBackend("a"), c.AddBackend("b"), c.AddBackend("c")}
 	s.next = []*nodetest.Backend{c.AddBackend("d")}
 	for _, backend := range slices.Concat(s.app, s.next) {
@@ -124,14 +129,14 @@ func (s *judgedSite) conf(target, appDirectives string) string {
 		for _, b := range backends {
 			directives += fmt.Sprintf("server %s max_fails=0; ", b.Addr)
 		}
-		return fmt.Sprintf("upstream %s { zone %[1]s 64k; random; %s } ", name, directives)
+		return fmt.Sprintf("upstream %s { zone %[1]s 64k; %s %s } ", name, s.method, directives)
 	}
-	pass := "proxy_pass http://%s; proxy_next_upstream off; proxy_read_timeout 1s;"
+	pass := "proxy_pass http://%s; proxy_next_upstream off; proxy_read_timeout %s;"
 	if s.request.isGRPC {
-		pass = "grpc_pass %s; grpc_next_upstream off; grpc_read_timeout 1s;"
+		pass = "grpc_pass %s; grpc_next_upstream off; grpc_read_timeout %s;"
 	}
 	return upstream("app", appDirectives, s.app) + upstream("next", "", s.next) +
-		"server { listen 80; location / { " + fmt.Sprintf(pass, target) + " } }"
+		"server { listen 80; location / { " + fmt.Sprintf(pass, target, cmp.Or(s.readTimeout, "1s")) + " } }"
 }
 
 // start starts the node and its clients, and lets warmUp pass.
@@ -147,9 +152,10 @@ func (s *judgedSite) startTraffic(warmUp time.Duration) {
 	stop := repeatInBackground(50*time.Millisecond, func() {
 		sent++
 		url := "http://" + s.node.Addr.String()
-		if sent%3 == 0 {
+		if sent%3 == 0 || s.affectsAll {
 			requests.Go(func() { s.request.send(client, url+"/custom") })
 		} else {
+			url += fmt.Sprint("/?", sent)
 			requests.Go(func() { request{}.send(client, url) })
 		}
 	})
@@ -218,8 +224,8 @@ func canaryRelease(s *judgedSite, steps string) string {
 	return s.release(steps)
 }
 
-func (s *judgedSite) release(steps string) (complaint string) {
-	s.node.MustRun("release", "start", "app", "--to", "next", "--steps", steps, "--interval", "15s")
+func (s *judgedSite) release(steps string, options ...string) (complaint string) {
+	s.node.MustRun(append([]string{"release", "start", "app", "--to", "next", "--steps", steps, "--interval", "15s"}, options...)...)
 	s.AwaitWithin(2*time.Minute, "the end of the release", func() error {
 		list, err := s.node.Client().CanaryReleases(s.T.Context())
 		switch {
@@ -238,6 +244,10 @@ func (s *judgedSite) release(steps string) (complaint string) {
 }
 
 func rolloutWatch(s *judgedSite, warmUp time.Duration) string {
+	return rolloutWatchFor(s, warmUp, "15s")
+}
+
+func rolloutWatchFor(s *judgedSite, warmUp time.Duration, watch string) string {
 	s.adopt(s.next...)
 	s.node.MainConf = "shared_config { local local; }"
 	s.Must(os.Mkdir(s.node.Path("local"), 0o700))
@@ -247,7 +257,7 @@ func rolloutWatch(s *judgedSite, warmUp time.Duration) string {
 	}
 	s.node.MustRun("config", "apply", "--now", write("app"))
 	s.startTraffic(warmUp)
-	code, output := s.node.Run("config", "apply", "--watch", "15s", write("next"))
+	code, output := s.node.Run("config", "apply", "--watch", watch, write("next"))
 	if code == 0 {
 		return ""
 	}

@@ -125,7 +125,7 @@ func (c *Counters) count(kind outcome.Kind, latency time.Duration, change int) {
 		c.latency[stats.BucketOf(latency)].Add(n)
 	}
 	switch kind {
-	case outcome.Truncated:
+	case outcome.Truncated, outcome.Interrupted:
 		c.truncated.Add(n)
 	case outcome.Rejected:
 		c.rejected.Add(n)

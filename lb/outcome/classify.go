@@ -1,5 +1,7 @@
 package outcome
 
+import "time"
+
 // Kind is how an attempt or a request has ended.
 type Kind uint8
 
@@ -13,12 +15,15 @@ const (
 	// Truncated is a response that the server did not complete. Some healthy servers end their streams that way, so it may count only in
 	// a comparison with other servers or with the time before.
 	Truncated
+	// Interrupted is Truncated for a stream that had lasted for long. It may count only in a comparison with other servers at the same time,
+	// because an earlier period may have been too short for any such stream to end.
+	Interrupted
 	// Abandoned means that the client or weir gave up before the response, which says nothing about the server.
 	Abandoned
 )
 
 // IsError reports whether k is the server's fault.
-func (k Kind) IsError() bool { return k == Failed || k == Truncated }
+func (k Kind) IsError() bool { return k == Failed || k == Truncated || k == Interrupted }
 
 // TruncationNote returns what to add to an error rate if it is mostly due to truncated responses, or "". The access log shows those as
 // successes.
@@ -36,7 +41,12 @@ type Attempt struct {
 	IsGetOrHead bool
 	// IsBrokenByServer is set if the server has refused, closed or reset the connection, sent invalid data, or not sent it in time.
 	IsBrokenByServer bool
+	// StreamTime is how long a broken response without a declared length had lasted.
+	StreamTime time.Duration
 }
+
+// longStreamTime is the StreamTime from which a response is Interrupted. It is short beside the periods with which judges compare.
+const longStreamTime = 5 * time.Second
 
 // Classify returns the Kind of an attempt.
 func Classify(a Attempt) Kind {
@@ -51,6 +61,8 @@ func Classify(a Attempt) Kind {
 		return Failed
 	case a.Status == 0:
 		return Abandoned
+	case a.IsBrokenByServer && a.StreamTime >= longStreamTime:
+		return Interrupted
 	case a.IsBrokenByServer:
 		return Truncated
 	}

@@ -3,6 +3,7 @@ package outcome
 import (
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestClassify(t *testing.T) {
@@ -19,7 +20,9 @@ func TestClassify(t *testing.T) {
 		{Status: 999}:                         Failed,
 		{IsBrokenByServer: true}:              Failed,
 		{Status: 200, IsBrokenByServer: true}: Truncated,
-		{}:                                    Abandoned,
+		{Status: 200, IsBrokenByServer: true, StreamTime: time.Second}: Truncated,
+		{Status: 200, IsBrokenByServer: true, StreamTime: time.Minute}: Interrupted,
+		{}: Abandoned,
 	} {
 		if got := Classify(attempt); got != want {
 			t.Errorf("%+v: got kind %d, want %d", attempt, got, want)

@@ -12,11 +12,13 @@ var SlowBounds = [...]time.Duration{100 * time.Millisecond, 250 * time.Milliseco
 // (docs/internals/formats.md).
 type Counts struct {
 	Attempts  uint64 `json:"attempts"`
-	Errors    uint64 `json:"errors,omitempty"` // Failed and Truncated
+	Errors    uint64 `json:"errors,omitempty"` // Failed, Truncated and Interrupted
 	Rejected  uint64 `json:"rejected,omitempty"`
 	Abandoned uint64 `json:"abandoned,omitempty"`
 
-	Truncated   uint64 `json:"truncated,omitempty"`   // a part of Errors
+	Truncated   uint64 `json:"truncated,omitempty"`   // the part of Errors that is Truncated or Interrupted
+	Short       uint64 `json:"short,omitempty"`       // the part of Truncated that had a declared length
+	GRPCErrors  uint64 `json:"grpc_errors,omitempty"` // the part of Errors that only a gRPC status shows
 	Unavailable uint64 `json:"unavailable,omitempty"` // the part of Errors with status 503
 	// Failures are the attempts that count toward max_fails, and the requests that were dropped on a keepalive connection.
 	Failures uint64 `json:"failures,omitempty"`
@@ -56,7 +58,7 @@ func (c *Counts) Revise(kind Kind) {
 		c.Rejected++
 	case Failed:
 		c.Errors++
-	case Truncated:
+	case Truncated, Interrupted:
 		c.Errors++
 		c.Truncated++
 	case Abandoned:
@@ -120,6 +122,8 @@ func (c *Counts) combine(o *Counts, f func(n, m uint64) uint64) {
 	c.Rejected = f(c.Rejected, o.Rejected)
 	c.Abandoned = f(c.Abandoned, o.Abandoned)
 	c.Truncated = f(c.Truncated, o.Truncated)
+	c.Short = f(c.Short, o.Short)
+	c.GRPCErrors = f(c.GRPCErrors, o.GRPCErrors)
 	c.Unavailable = f(c.Unavailable, o.Unavailable)
 	c.Failures = f(c.Failures, o.Failures)
 	for i := range c.Slow {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -30,6 +31,12 @@ const (
 // classify stores the Kind of the current attempt in it and in o.
 func (x *upstreamFetch) classify(o *upstream.AttemptOutcome, facts outcome.Attempt) {
 	facts.IsGetOrHead = x.r.MethodID.IsGetOrHead()
+	if facts.IsBrokenByServer && facts.Status != 0 {
+		_, o.IsShort = x.r.UpstreamHeader.Get(request.HeaderContentLength)
+		if !o.IsShort {
+			facts.StreamTime = o.ResponseTime
+		}
+	}
 	o.Kind = outcome.Classify(facts)
 	o.IsUnavailable = facts.Status == http.StatusServiceUnavailable
 	x.currentAttempt().Outcome = o.Kind
@@ -71,12 +78,27 @@ func (x *upstreamFetch) responseFacts(end responseEnd) outcome.Attempt {
 
 // endOfError returns who has ended a response whose body failed with f.
 func (x *upstreamFetch) endOfError(f *attemptFailure) responseEnd {
-	// A stream of events or messages may be silent for any time, so its timeout is weir's decision.
-	isIdleStream := errors.Is(f.cause, wire.ErrTimeout) && (x.isEventStream() || x.isGRPC())
+	isIdleStream := errors.Is(f.cause, wire.ErrTimeout) && x.mayBeSilent()
 	if isIdleStream || f.causedByClient || f.isLocalError {
 		return endByOthers
 	}
 	return endByServer
+}
+
+// streamTypes are the media types of sequences of events or records.
+var streamTypes = []string{
+	"text/event-stream", "application/x-ndjson", "application/stream+json", "application/json-seq", "application/jsonl",
+	"multipart/x-mixed-replace",
+}
+
+// mayBeSilent reports whether the response may pause for any time, so that its timeout is weir's decision. A unary gRPC call looks like a
+// stream; only a deadline shows that the caller expects an end.
+func (x *upstreamFetch) mayBeSilent() bool {
+	if x.isGRPC() {
+		_, hasDeadline := x.grpcTimeout()
+		return !hasDeadline
+	}
+	return slices.ContainsFunc(streamTypes, func(t string) bool { return request.EqualFold(x.responseType(), t) })
 }
 
 // responseType returns the media type of the response, without parameters.
@@ -116,9 +138,13 @@ func (x *upstreamFetch) needsGRPCStatus() bool {
 // hasGRPCDeadlinePassed reports whether the call has lasted as long as its caller wanted to wait. Like a client that leaves, that is not
 // the server's error.
 func (x *upstreamFetch) hasGRPCDeadlinePassed() bool {
-	value, _ := x.r.Header.Find([]byte("grpc-timeout"))
-	timeout, ok := parseGRPCTimeout(value)
+	timeout, ok := x.grpcTimeout()
 	return ok && time.Since(x.r.Start) >= timeout
+}
+
+func (x *upstreamFetch) grpcTimeout() (timeout time.Duration, ok bool) {
+	value, _ := x.r.Header.Find([]byte("grpc-timeout"))
+	return parseGRPCTimeout(value)
 }
 
 var grpcTimeoutUnits = map[byte]time.Duration{

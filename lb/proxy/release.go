@@ -129,3 +129,11 @@ func (x *upstreamFetch) recordCanaryResult(c *canary.Counters, start int64, err 
 		c.Record(outcome.Failed, 0)
 	}
 }
+
+// reviseCanaryResult corrects the count of a response that has ended.
+func (x *upstreamFetch) reviseCanaryResult(kind outcome.Kind) {
+	if kind == outcome.Interrupted && x.canaryRelease.Percent == 100 { // the canary is compared with an earlier time
+		return
+	}
+	x.canaryCounters.Revise(x.canaryKind, kind, x.canaryLatency)
+}

@@ -204,7 +204,7 @@ func (x *upstreamFetch) endUsedAttempt(end responseEnd, problem string) {
 	}
 	x.classify(&o, x.responseFacts(end))
 	if x.canaryCounters != nil {
-		x.canaryCounters.Revise(x.canaryKind, o.Kind, x.canaryLatency)
+		x.reviseCanaryResult(o.Kind)
 	}
 	x.EndAttempt(o)
 }

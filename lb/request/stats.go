@@ -38,7 +38,8 @@ func (r *Request) isLimited() bool {
 	return stats.IsError(r.Response.Status)
 }
 
-// Outcome returns how an HTTP request has ended for its client, after all retries.
+// Outcome returns how an HTTP request has ended for its client, after all retries. Its users compare with an earlier time, so it is never
+// outcome.Interrupted.
 func (r *Request) Outcome() outcome.Kind {
 	kind := outcome.Classify(outcome.Attempt{Status: r.Response.Status, IsGetOrHead: r.MethodID.IsGetOrHead()})
 	if kind != outcome.Served {
@@ -48,7 +49,7 @@ func (r *Request) Outcome() outcome.Kind {
 		// The HTTP status of a gRPC call tells nothing. Otherwise, error_page or a cache may have replaced the failed response.
 		last := &r.Attempts[n-1]
 		isCutOff := last.Outcome == outcome.Truncated && r.Response.Aborted && !r.IsTunnel()
-		if last.IsGRPC || isCutOff {
+		if (last.IsGRPC && last.Outcome != outcome.Interrupted) || isCutOff {
 			return last.Outcome
 		}
 	}

@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"errors"
+	"net/http"
 	"slices"
 	"time"
 
@@ -32,8 +33,8 @@ func (p *Peer) countOutcome(a *PickArgs, o *AttemptOutcome) {
 	if o.Failed {
 		c.Failures++
 	}
-	if o.IsUnavailable {
-		c.Unavailable++
+	if o.Kind != outcome.Served {
+		countErrorDetails(c, o)
 	}
 	wait := o.ResponseTime
 	if o.HeaderTime >= 0 {
@@ -42,6 +43,18 @@ func (p *Peer) countOutcome(a *PickArgs, o *AttemptOutcome) {
 	}
 	if o.Status != 0 { // a stream session has no status, and may last for any time
 		c.RecordWait(wait)
+	}
+}
+
+func countErrorDetails(c *outcome.Counts, o *AttemptOutcome) {
+	if o.IsUnavailable {
+		c.Unavailable++
+	}
+	if o.Kind == outcome.Truncated && o.IsShort {
+		c.Short++
+	}
+	if o.Kind == outcome.Failed && o.Status == http.StatusOK {
+		c.GRPCErrors++
 	}
 }
 

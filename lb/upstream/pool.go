@@ -152,6 +152,8 @@ type AttemptOutcome struct {
 	Kind outcome.Kind
 	// IsUnavailable means that the peer has responded with 503 or its gRPC equivalent, as one that is starting does.
 	IsUnavailable bool
+	// IsShort means that the peer has broken off a body whose length it had declared.
+	IsShort bool
 	// Failed means that the attempt counts toward max_fails.
 	Failed bool
 	// RetriedButPeerOK means that the request is retried on another peer although this one did not fail, as with

@@ -215,7 +215,7 @@ func (u *upstreamWindow) checkFailures(now time.Time, key string) []admin.Proble
 	for _, s := range u.servers {
 		total = total.Plus(s.sum(now, shortPeriod))
 	}
-	failures := func(c outcome.Counts) uint64 { return c.Failures }
+	failures := func(c outcome.Counts) uint64 { return c.Failures + c.Short }
 	if hasMoreTruncations(total, u.total.Since(total)) {
 		failures = func(c outcome.Counts) uint64 { return c.Failures + c.Truncated }
 	}

@@ -72,17 +72,20 @@ type outlier struct {
 const minZScore = 5
 
 // outliers returns the outliers, worst first.
-func (r *recentAttempts) outliers(conf *config.OutlierDetection) (list []outlier) {
+func (r *recentAttempts) outliers(u *config.Upstream) (list []outlier) {
 	found := map[string]bool{}
 	sums := make(attemptsByAddr, len(r.windows))
 	for seconds := minWindowSeconds; seconds <= maxWindowSeconds; seconds *= 2 {
 		var all outcome.Counts
 		for addr, w := range r.windows {
 			sums[addr] = w.Sum(seconds, r.second)
+			if u.HasAffinity() {
+				sums[addr] = withoutErrorsOfClients(sums[addr])
+			}
 			all = all.Plus(sums[addr])
 		}
 		for addr, own := range sums {
-			if score, reason := compareWithOtherServers(own, all.Since(own), conf); reason != "" && !found[addr] {
+			if score, reason := compareWithOtherServers(own, all.Since(own), &u.Outlier); reason != "" && !found[addr] {
 				reason += fmt.Sprintf(", measured over the last %d s", min(int64(seconds), r.second))
 				list = append(list, outlier{addr, reason + outcome.TruncationNote(own.Truncated, own.Errors), score})
 				found[addr] = true
@@ -91,6 +94,19 @@ func (r *recentAttempts) outliers(conf *config.OutlierDetection) (list []outlier
 	}
 	slices.SortFunc(list, func(a, b outlier) int { return cmp.Or(cmp.Compare(b.zScore, a.zScore), cmp.Compare(a.addr, b.addr)) })
 	return list
+}
+
+// brokenShare is the error rate at which hardly any client of a server is served.
+const brokenShare = 0.9
+
+// withoutErrorsOfClients drops truncated responses and gRPC errors from the counts of a server that has its own clients, unless it is
+// broken. They are normal for some clients, such as one with an idle watch, and would follow it from one ejected server to the next.
+func withoutErrorsOfClients(c outcome.Counts) outcome.Counts {
+	if c.ErrorRate().Rate() < brokenShare {
+		c.Errors -= min(c.Errors, c.Truncated+c.GRPCErrors)
+		c.Truncated = 0
+	}
+	return c
 }
 
 const (

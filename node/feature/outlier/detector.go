@@ -305,7 +305,7 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 		if len(w.windows) > 0 {
 			d.windows[key] = w
 		}
-		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {
+		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(conf)) {
 			d.writeEjections(ctx, key, &doc, revision)
 		}
 	}

@@ -50,6 +50,7 @@ func simulateSecond(rng *rand.Rand, servers int, firstRate, otherRate float64) a
 // At 200 requests a second, a server that begins to fail 20% of them is found within 8 seconds, and no other ever is.
 func TestSimulatedDetection(t *testing.T) {
 	t.Parallel()
+	u := &config.Upstream{Outlier: *defaults()}
 	for _, servers := range []int{2, 3, 5, 10} {
 		slowest := 0
 		for seed := range 25 {
@@ -57,18 +58,18 @@ func TestSimulatedDetection(t *testing.T) {
 			w := newRecentAttempts(0)
 			for range 40 {
 				w.push(nil, simulateSecond(rng, servers, 0.01, 0.01))
-				if len(w.outliers(defaults())) > 0 {
-					t.Fatalf("%d equal servers, seed %d: %v", servers, seed, w.outliers(defaults()))
+				if len(w.outliers(u)) > 0 {
+					t.Fatalf("%d equal servers, seed %d: %v", servers, seed, w.outliers(u))
 				}
 			}
-			for second := 1; len(w.outliers(defaults())) == 0; second++ {
+			for second := 1; len(w.outliers(u)) == 0; second++ {
 				w.push(nil, simulateSecond(rng, servers, 0.2, 0.01))
 				slowest = max(slowest, second)
 				if second > 8 {
 					t.Fatalf("%d servers, seed %d: no outlier after 8 s", servers, seed)
 				}
 			}
-			if list := w.outliers(defaults()); len(list) != 1 || list[0].addr != "0" {
+			if list := w.outliers(u); len(list) != 1 || list[0].addr != "0" {
 				t.Errorf("%d servers, seed %d: %v", servers, seed, list)
 			}
 		}
