@@ -198,6 +198,7 @@ func clientStopsReading(t *testing.T, c cell) {
 func clientVanishes(t *testing.T, c cell) {
 	if c.shape == upload {
 		x := c.start(t, short("client_body_timeout"), largeSize)
+		x.expectSiblingServed() // a QUIC write returns before it is sent, and no backend confirms a buffered request
 		x.clientOutage.hasBegun.Store(true)
 		x.expectBackendError()
 		x.expectReleased("client timed out")
