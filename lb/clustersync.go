@@ -107,6 +107,9 @@ func (b *Balancer) OpenClientConns() int64 {
 	return active
 }
 
+// UnusedClientConns returns how many of OpenClientConns have not begun a request. It visits all connections.
+func (b *Balancer) UnusedClientConns() int64 { return b.httpServer.Clients().CountUnused() }
+
 // PeersRevision is a version of the set of all upstream peers. It stays equal until a peer is added or removed.
 type PeersRevision struct{ generation, peerChangeCount uint64 }
 

@@ -92,7 +92,7 @@ type AttachConfigFunc func() bool
 func (c *Conn) peekFirstByte(timeout time.Duration, bind AttachConfigFunc) (byte, error) {
 	c.SetReadTimeout(wire.Now(), timeout)
 	c.SetIdleSince(wire.Now(), false)
-	c.awaitingRequestInDrain = false // the read timeout set above replaces any DrainGracePeriod that began before the PROXY header
+	c.awaitingRequestInDrain = false // the read timeout set above replaces any DrainGrace that began before the PROXY header
 	for {
 		c.MarkIdle()
 		first, err := c.PeekByte()
@@ -244,8 +244,27 @@ func (c *Conn) wake() {
 	}
 }
 
-// DrainGracePeriod is how long an idle client may still send a request once the process starts draining.
-const DrainGracePeriod = time.Second
+const (
+	// DrainGracePeriod is how long a client that has had a response may still send a request once the process starts draining.
+	DrainGracePeriod = time.Second
+	// FirstRequestLimit is how long after its accept a connection without a request may delay a shutdown. It outlasts three
+	// retransmissions of a client's first packet.
+	FirstRequestLimit = 10 * time.Second
+)
+
+// DrainGrace returns how long an idle connection may still send a request during a drain, or 0 if it keeps its normal timeouts. served
+// reports whether it has had a response. If not, its client would take a close for a failure instead of connecting again.
+func (c *Conn) DrainGrace(served bool) time.Duration {
+	switch {
+	case c.set.keepIdleOnDrain.Load():
+		return 0
+	case served:
+		return DrainGracePeriod
+	case c.set.stopping.Load():
+		return max(FirstRequestLimit-time.Since(c.Start), DrainGracePeriod)
+	}
+	return 0
+}
 
 // ShouldStayOpenAfterWake reports whether an idle connection that was woken should stay open. During a drain it stays open
 // for one last request, whose response announces the close. Closing immediately would race with a request already in
@@ -255,9 +274,9 @@ func (c *Conn) ShouldStayOpenAfterWake(served bool, bind AttachConfigFunc) bool 
 		return false
 	}
 	c.awaitingRequestInDrain = c.IsDraining()
-	if c.awaitingRequestInDrain && (!served || !c.set.keepIdleOnDrain.Load()) {
-		if now, end := wire.Now(), c.ReadDeadline(); end == 0 || end > now+int64(DrainGracePeriod) {
-			c.SetReadTimeout(now, DrainGracePeriod)
+	if grace := c.DrainGrace(served); c.awaitingRequestInDrain && grace > 0 {
+		if now, end := wire.Now(), c.ReadDeadline(); end == 0 || end > now+int64(grace) {
+			c.SetReadTimeout(now, grace)
 		}
 	}
 	return bind()

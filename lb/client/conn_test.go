@@ -183,11 +183,13 @@ func TestSecondWakeKeepsDrainGracePeriod(t *testing.T) {
 	}
 }
 
-// A client that sends its PROXY header during a drain, and then nothing, must not hold up the drain until its timeout.
+// A client that sends its PROXY header during a shutdown, and then nothing, must not hold that up until its timeout.
 func TestDrainGracePeriodAfterProxyHeader(t *testing.T) {
 	t.Parallel()
 	s := NewSet(nil, nil)
 	c, far := newIdleConn(t, s, time.Hour)
+	c.Start = c.Start.Add(-FirstRequestLimit)
+	s.stopping.Store(true)
 	s.SetDraining(true)
 	c.MarkBusy()
 	c.ShouldStayOpenAfterWake(false, func() bool { return true })

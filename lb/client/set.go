@@ -19,6 +19,7 @@ import (
 type ConnSet struct {
 	generation          atomic.Uint64 // number of the active configuration generation
 	draining            atomic.Bool
+	stopping            atomic.Bool             // Drain has been called
 	keepIdleOnDrain     atomic.Bool             // idle connections keep their full keepalive_timeout during a drain
 	ipDrain             atomic.Pointer[ipDrain] // the DrainIPs in progress, or nil
 	parkImmediately     atomic.Bool
@@ -162,6 +163,7 @@ func (s *ConnSet) SetKeepIdleOnDrain(on bool) { s.keepIdleOnDrain.Store(on) }
 // Drain calls stop to stop accepting connections, and returns when the last one has closed or ctx is done. Idle
 // connections wait briefly for one last request.
 func (s *ConnSet) Drain(ctx context.Context, stop func() error) error {
+	s.stopping.Store(true)
 	s.draining.Store(true)
 	s.WakeIdle()
 	err := stop()
@@ -231,6 +233,25 @@ func (s *ConnSet) Count() (open, accepted int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return int64(len(s.conns)), int64(s.numAccepted.Load())
+}
+
+// CountUnused returns the number of connections that wait for their first request, or for the PROXY header or handshake to begin.
+func (s *ConnSet) CountUnused() (unused int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		switch c.state.Load() {
+		case stateQUIC:
+			if _, hadRequest, _ := s.quicConns[c].controller.IdleTime(); !hadRequest {
+				unused++
+			}
+		case stateIdle, stateParked, stateWoken:
+			if idleStamp(c.idleSinceStamp.Load())&idleStampNoResponseYet != 0 {
+				unused++
+			}
+		}
+	}
+	return unused
 }
 
 // TrimMemory returns memory left by past connections to the OS. It is called once a second.

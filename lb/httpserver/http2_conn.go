@@ -25,7 +25,8 @@ type http2Conn struct {
 	startedAt                  int64  // when the connection switched to HTTP/2, from wire.Now
 	partialFrameSince          int64  // wire.Now when an incomplete frame or header block started, or 0
 	frameCountAtPartialFrame   uint64 // number of frames read before the current incomplete frame began
-	drainStart                 int64  // wire.Now when draining started, or 0
+	drainEnd                   int64  // wire.Now when a drain stops accepting requests, or 0
+	isDetached                 bool   // the current configuration does not serve the connection
 	readLoopDone               bool
 	closeReason                error // why the connection ended; nil after a disconnect or drain
 }

@@ -62,12 +62,23 @@ func (m *http2Conn) readTimeout(now int64, st *http2.ServerConnState) time.Durat
 		wait -= st.IdleTime
 	}
 	if st.Draining {
-		if m.drainStart == 0 {
-			m.drainStart = now
+		m.updateDrainEnd(now, st.HadRequest)
+		if m.drainEnd != 0 {
+			wait = min(wait, time.Duration(m.drainEnd-now))
 		}
-		wait = min(wait, client.DrainGracePeriod-time.Duration(now-m.drainStart))
 	}
 	return max(wait, time.Millisecond)
+}
+
+// updateDrainEnd sets or advances the end of a drain. It never postpones it.
+func (m *http2Conn) updateDrainEnd(now int64, hadRequest bool) {
+	grace := client.DrainGracePeriod
+	if !hadRequest && !m.isDetached {
+		grace = m.DrainGrace(false)
+	}
+	if end := now + int64(grace); grace > 0 && (m.drainEnd == 0 || end < m.drainEnd) {
+		m.drainEnd = end
+	}
 }
 
 // handleWaitError handles a wait that was interrupted or failed.
@@ -93,7 +104,8 @@ func (m *http2Conn) handleWake() {
 		m.closeIdle()
 		return
 	}
-	if m.IsDraining() || !m.attachCurrentConfig() {
+	m.isDetached = !m.attachCurrentConfig()
+	if m.IsDraining() || m.isDetached {
 		m.serverConn.Drain()
 	}
 }
@@ -102,7 +114,7 @@ func (m *http2Conn) handleWake() {
 func (m *http2Conn) handleTimeout(now int64) {
 	st := m.serverConn.State()
 	switch {
-	case st.Draining && m.drainStart != 0 && now-m.drainStart >= int64(client.DrainGracePeriod):
+	case st.Draining && m.drainEnd != 0 && now >= m.drainEnd:
 		m.serverConn.FinishDrain()
 	case m.partialFrameSince != 0 && now-m.partialFrameSince >= int64(m.server().Conf.ClientHeaderTimeout):
 		m.logf(errorlog.Info, "client timed out (110: Connection timed out) while processing HTTP/2 connection")

@@ -76,9 +76,13 @@ func (m *http3Conn) Policy() http3.ClosePolicy {
 	defer m.mu.Unlock()
 	bound := m.attachCurrentConfig()
 	conf := m.listenAddress.DefaultServer.DefaultLocation.Conf
+	firstRequestTimeout := m.server().Conf.ClientHeaderTimeout
+	if isLimited := m.DrainGrace(false) > 0; isLimited {
+		firstRequestTimeout = min(firstRequestTimeout, client.FirstRequestLimit)
+	}
 	return http3.ClosePolicy{
-		Drain: !bound || m.reachedKeepaliveLimit || m.IsDraining(), DrainGracePeriod: client.DrainGracePeriod,
-		FirstRequestTimeout: m.server().Conf.ClientHeaderTimeout, IdleTimeout: conf.KeepaliveTimeout,
+		Drain: !bound || m.reachedKeepaliveLimit || (m.IsDraining() && m.requestCount > 0), DrainGracePeriod: client.DrainGracePeriod,
+		FirstRequestTimeout: firstRequestTimeout, IdleTimeout: conf.KeepaliveTimeout,
 		LingerTimeout: conf.LingeringTimeout, LingerTime: conf.LingeringTime,
 	}
 }
@@ -99,6 +103,9 @@ func (m *http3Conn) NewStream(early bool) *http3.Stream {
 	}
 	m.updateRemoteAfterMigration()
 	m.requestCount++
+	if m.requestCount == 1 && m.IsDraining() { // the drain has waited for this request
+		m.http3.Wake()
+	}
 	m.front.clients.BeginQUICRequest()
 	x := m.front.http3ExchangePool.Get().(*streamExchange)
 	x.begin(&m.conn, m.info, g)

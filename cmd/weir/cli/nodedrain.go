@@ -21,7 +21,8 @@ const (
 	drainQuietPeriod  = time.Second
 	// drainReportInterval is the minimum time between progress messages.
 	drainReportInterval = 2 * time.Second
-	// shortRequestsLimit is how long requests alone prolong a drain. They may come from a monitor that never stops.
+	// shortRequestsLimit is how long requests alone prolong a drain, or connections without one. They may come from a monitor or a
+	// scanner that never stops.
 	shortRequestsLimit = 10 * time.Second
 
 	// A handover fails when an address has been pending for one of these times.
@@ -35,7 +36,8 @@ const (
 // drainResult is what remains on a node when the wait for its drain ends.
 type drainResult struct {
 	Connections int64                     `json:"connections"`
-	Requests    int64                     `json:"requests"` // requests in flight
+	Unused      int64                     `json:"unused_connections,omitempty"` // not in Connections, because the drain no longer waits for them
+	Requests    int64                     `json:"requests"`                     // requests in flight
 	Pending     []handover.PendingAddress `json:"pending,omitempty"`
 	Warnings    []string                  `json:"warnings,omitempty"` // about the successors
 	Closed      []string                  `json:"closed,omitempty"`   // why moves have closed connections
@@ -189,6 +191,10 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 	}
 	w.Connections = max(s.Traffic.Active, w.followKeptConnections(kept))
 	now := time.Now()
+	if now.Sub(w.lastPendingAt) >= shortRequestsLimit {
+		w.Unused = min(progress.UnusedConnections, w.Connections)
+		w.Connections -= w.Unused
+	}
 	if w.Connections > 0 {
 		w.lastConnectionAt = now
 	}
@@ -272,6 +278,8 @@ func (w *drainWatch) print(out io.Writer, impaired string) {
 		fmt.Fprintln(out, `the node is draining, but still receives requests; "weir top" shows them`)
 	case !w.isSettled():
 		fmt.Fprintln(out, "the node is draining, but the handover of its addresses is not complete")
+	case w.Unused > 0:
+		fmt.Fprintf(out, "node drained: %d connections remain, but have sent no request\n", w.Unused)
 	default:
 		fmt.Fprintln(out, "node drained: no client connections remain")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/testing/fixture"
+	"github.com/weir-lb/weir/internal/testing/testtier"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
@@ -183,7 +184,6 @@ func TestDrain(t *testing.T) {
 	})
 	b := lbtest.Start(t, fixture.Site("location / { return 200 ok; } location /slow { proxy_pass http://"+be.Addr()+"; }"))
 	idle := b.Dial(fixture.Addr)
-	fresh := b.Dial(fixture.Addr)
 	slow := b.Dial(fixture.Addr)
 	idle.Do(fixture.Get)
 	slow.Send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -193,8 +193,8 @@ func TestDrain(t *testing.T) {
 		defer close(done)
 		b.MustDrain()
 	}()
-	if !idle.AwaitClose() || !fresh.AwaitClose() {
-		t.Error("idle connections were reset")
+	if !idle.AwaitClose() {
+		t.Error("the idle connection was reset")
 	}
 	if !fixture.Pending(done) {
 		t.Error("drained with a request in flight")
@@ -206,18 +206,19 @@ func TestDrain(t *testing.T) {
 	fixture.AwaitClosed(t, "the drain's end", done)
 }
 
-// Connections that have sent nothing count as idle: a drain waits only briefly for a handshake or PROXY header.
+// A shutdown waits only for a limited time for a request, a handshake or a PROXY header.
 func TestDrainBeforeTheFirstByte(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	b := fixture.StartTLS(t, `events {} http { client_header_timeout 1h; ssl_certificate open.crt; ssl_certificate_key open.key;
 		server { listen 127.0.0.1:8443 ssl; return 200; }
 		server { listen 127.0.0.1:8444 ssl proxy_protocol; return 200; } server { listen 127.0.0.1:8080 proxy_protocol; return 200; }
 		server { listen 127.0.0.1:8081; location / { stub_status; } } }`)
-	silent := []*lbtest.Client{b.Dial(fixture.TLSAddr), b.Dial("127.0.0.1:8444"), b.Dial(fixture.Addr)}
+	silent := []*lbtest.Client{b.Dial(fixture.TLSAddr), b.Dial("127.0.0.1:8444"), b.Dial(fixture.Addr), b.Dial("127.0.0.1:8081")}
 	named := b.Dial("127.0.0.1:8444")
 	named.Send("PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n")
 	status := b.Dial("127.0.0.1:8081")
-	lbtest.Await(t, func() bool { return strings.Contains(status.Do(fixture.Get).Body, "connections: 5 ") }, b.Errors.String)
+	lbtest.Await(t, func() bool { return strings.Contains(status.Do(fixture.Get).Body, "connections: 6 ") }, b.Errors.String)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -21,6 +21,8 @@ type Progress struct {
 	NoOtherReady bool `json:"no_other_ready,omitempty"`
 	// Requests counts the finished requests and stream sessions, except those of monitoring endpoints.
 	Requests uint64 `json:"requests"`
+	// UnusedConnections counts the client connections that have not begun a request.
+	UnusedConnections int64 `json:"unused_connections,omitempty"`
 	// Warnings says what the successors could not confirm when StartEndpoint last drained the node.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -53,6 +55,7 @@ const reasonNoMajority = "this node reaches no majority of the cluster, without 
 func (svc *Service) handleProgress(r *admin.Request, _ admin.None) (Progress, error) {
 	traffic := svc.balancer.Outcomes()
 	progress := Progress{Requests: traffic[outcome.Requests].Total() + traffic[outcome.Sessions].Total()}
+	progress.UnusedConnections = svc.balancer.UnusedClientConns()
 	if svc.cluster.Config() == nil {
 		return progress, nil
 	}

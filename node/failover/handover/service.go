@@ -94,6 +94,7 @@ type failoverAPI interface {
 type balancerAPI interface {
 	Outcomes() outcome.Traffic
 	Readiness() lb.Readiness
+	UnusedClientConns() int64
 }
 
 // Service implements the feature. It is safe for concurrent use.
