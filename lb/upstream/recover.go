@@ -4,7 +4,9 @@ package upstream
 // that a disabled peer gets after fail_timeout, its failures are cleared now rather than at Release, which for a long
 // session may be hours away.
 func (p *Pool) RecordAttemptAccepted(a *PickArgs, now int64) {
-	p.shared.unansweredSince.Store(0)
+	if !a.usingBackups {
+		p.shared.unansweredSince.Store(0)
+	}
 	if !p.shared.wasReached.Load() {
 		p.shared.markReached()
 	}

@@ -13,7 +13,7 @@ func (s *sharedPoolState) recordUnanswered(now int64) {
 }
 
 // TakeUnanswered returns the upstreams that got a request at least wait ago, and have accepted no attempt since: the attempts failed,
-// are still pending, or found no peer. It returns an upstream again only after another request.
+// are still pending, found no peer, or needed a backup server. It returns an upstream again only after another request.
 func (t *Table) TakeUnanswered(wait time.Duration) (list []*Upstream) {
 	t.unanswered.Filter(func(u *Upstream) bool {
 		unansweredSince := &u.Pool().shared.unansweredSince

@@ -53,6 +53,8 @@ type Use struct {
 	Served   float64            `json:"served"`
 	Total    float64            `json:"total"` // all requests of the node
 	Required bool               `json:"required,omitempty"`
+	// NeedsPrimaries means that a node with only the backup servers would serve the clients worse.
+	NeedsPrimaries bool `json:"needs_primaries,omitempty"`
 }
 
 // Verdict says what it means that a node cannot reach an upstream.

@@ -29,8 +29,9 @@ func (t *Tracker) InUse() (uses []placement.Use) {
 	}
 	for _, key := range keys {
 		use := placement.Use{Upstream: key, Served: t.own.of(key).Served, Total: total, Required: t.modeOf(key) == config.FailoverRequired}
+		use.NeedsPrimaries = !t.hasFailed(key)
 		isUsed := use.Required || use.Served >= negligible
-		if isUsed && !t.isOff(key) && !t.hasFailed(key) && t.balancer.Upstream(key) != nil {
+		if isUsed && !t.isOff(key) && !t.hasNoServer(key) && t.balancer.Upstream(key) != nil {
 			uses = append(uses, use)
 		}
 	}
@@ -44,7 +45,12 @@ func MergeUses(lists ...[]placement.Use) []placement.Use {
 	for _, list := range lists {
 		for _, use := range list {
 			sum := byKey[use.Upstream]
-			byKey[use.Upstream] = placement.Use{Upstream: use.Upstream, Served: sum.Served + use.Served, Required: sum.Required || use.Required}
+			byKey[use.Upstream] = placement.Use{
+				Upstream:       use.Upstream,
+				Served:         sum.Served + use.Served,
+				Required:       sum.Required || use.Required,
+				NeedsPrimaries: sum.NeedsPrimaries || use.NeedsPrimaries,
+			}
 		}
 		if len(list) > 0 {
 			total += list[0].Total
@@ -86,7 +92,7 @@ func (t *Tracker) ForgetChecks() {
 func (t *Tracker) Check(ctx context.Context, uses []placement.Use) (findings []placement.Finding) {
 	standings, list := t.planCheck(uses[:min(len(uses), maxSweptUpstreams)])
 	results := t.checkAll(ctx, list)
-	reachesNone := !slices.ContainsFunc(slices.Collect(maps.Values(results)), func(r probeResult) bool { return r.outcome == probeReached })
+	reachesNone := !slices.ContainsFunc(slices.Collect(maps.Values(results)), probeResult.reachesAny)
 	for _, use := range uses {
 		s, isChecked := standings[use.Upstream]
 		s.reachesNone = reachesNone
@@ -99,7 +105,7 @@ func (t *Tracker) Check(ctx context.Context, uses []placement.Use) (findings []p
 		case !isConfigured:
 			finding.Cause = "the configuration of the node lacks it"
 		case r.needsAddress:
-		case r.outcome == probeReached, r.outcome == probeUnknown:
+		case r.outcome == probeReached, r.outcome == probeUnknown, r.hasOnlyBackups && !use.NeedsPrimaries:
 			continue
 		case !s.blocksDrain():
 			finding.Verdict = placement.Minor

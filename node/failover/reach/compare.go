@@ -42,7 +42,7 @@ func (t *Tracker) compare(records map[string]reachRecord) (facts readiness.Servi
 	for _, s := range t.states {
 		isReachedElsewhere := false
 		for _, record := range records {
-			isReachedElsewhere = isReachedElsewhere || slices.Contains(record.reached, s.hash)
+			isReachedElsewhere = isReachedElsewhere || slices.Contains(record.reached, s.lacking())
 		}
 		t.judgeFailure(s, isReachedElsewhere)
 		facts.IsInDoubt = facts.IsInDoubt || (s.result.hasFailed() && s.isSuspected() && t.counts(s))
@@ -111,20 +111,24 @@ func (t *Tracker) settleTime(s *state) time.Duration {
 func (t *Tracker) differenceFrom(id string, record reachRecord) placement.Difference {
 	d := placement.Difference{IsIdle: t.usage().isIdle(id)}
 	for _, s := range t.states {
-		theyFail := slices.Contains(record.failed, s.hash)
+		theyHaveNone := slices.Contains(record.failed, s.hash)
+		theyFail := theyHaveNone || slices.Contains(record.failed, hashPrimaries(s.key))
 		switch {
-		case s.isMissed() && slices.Contains(record.reached, s.hash):
+		case s.isMissed() && slices.Contains(record.reached, s.lacking()):
 			d.Gain += t.standingOf(s.key).weight()
-		case s.isMissed() && theyFail:
-			d.SharesLoss = true
-		case s.result.outcome == probeReached && theyFail:
+		case s.result.outcome == probeReached && theyFail, s.result.hasOnlyBackups && theyHaveNone:
 			if st := t.standingOf(s.key); st.isEvidence() {
 				d.Cost += st.weight()
 			}
+		case s.isMissed() && theyFail:
+			d.SharesLoss = true
 		}
 	}
 	return d
 }
+
+// backupLoss is the part of an upstream that counts as lost if only its backup servers are left. A total loss clearly outweighs it.
+const backupLoss = 1.0 / 3
 
 // loss returns what this node tells the nodes that it reaches only by ARP or neighbor discovery. It is known if the node has lost an
 // upstream that counts, or if it has probed its upstreams because another one has.
@@ -137,8 +141,12 @@ func (t *Tracker) loss() readiness.Loss {
 	loss := readiness.Loss{IsKnown: t.sweep.answersRival() && !t.sweep.hasUnexplainedFailure}
 	var lost, all float64
 	for _, s := range failed {
-		st := t.standingOf(s.key)
-		lost += st.weight()
+		weight := t.standingOf(s.key).weight()
+		if s.result.hasOnlyBackups {
+			all += weight * (1 - backupLoss)
+			weight *= backupLoss
+		}
+		lost += weight
 		hasLasted := s.result.outcome == probeUnreachable || time.Since(s.changedAt) >= healthCheckSkew
 		yields := hasUnreachableRival && hasLasted && t.counts(s)
 		if yields || t.sweep.isForRival { // the node has no more requests once the address has left it

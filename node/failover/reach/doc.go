@@ -7,6 +7,8 @@
 //  3. One that reaches it first probes its other upstreams (a sweep), and then publishes its success together with its own failures.
 //  4. The first node weighs what it misses against what the other does, and reports that to package readiness.
 //
+// A node that has only the backup servers of an upstream takes the same steps, but asks about the primary servers.
+//
 // The results travel by gossip, which still works on a node without descriptors or with a blocked TCP port.
 //
 //	tracker.go   the state of each probed upstream, and the steps above

@@ -24,7 +24,8 @@ const (
 	maxProbedPeers = 16
 )
 
-// probeOutcome says whether this node could pass a request to an upstream.
+// probeOutcome says whether this node could pass a request to an upstream. If a backup server is the last resort, it describes the
+// primary servers.
 type probeOutcome int
 
 const (
@@ -43,25 +44,45 @@ type probeResult struct {
 	hasUnhealthyPeers bool
 	timedOut          bool // packets are lost, so requests stall
 	needsAddress      bool // the outcome is unknown, because proxy_bind names a virtual IP that this node does not hold
+	hasOnlyBackups    bool // the outcome has failed, but a backup server accepts connections
 	startedAt         time.Time
 }
+
+// reachesAny reports whether some server accepts connections and is usable.
+func (r probeResult) reachesAny() bool { return r.outcome == probeReached || r.hasOnlyBackups }
 
 func (r probeResult) hasFailed() bool {
 	return r.outcome == probeUnreachable || r.outcome == probeUnhealthy
 }
 
-// peersByHealth returns the peers that an operator has not taken out.
-func peersByHealth(u *upstream.Upstream) (usable, unhealthy []*upstream.Peer) {
+// serverGroup holds the primary or the backup servers of an upstream, without those that an operator has taken out.
+type serverGroup struct {
+	usable, unhealthy []*upstream.Peer
+	unresolved        []upstream.Server
+}
+
+func (g *serverGroup) isEmpty() bool { return len(g.usable)+len(g.unhealthy)+len(g.unresolved) == 0 }
+
+// groupsOf returns the servers of an upstream. If an operator has taken all primary servers out, the backups take their place.
+func groupsOf(u *upstream.Upstream) (primary, backup serverGroup) {
+	groups := map[bool]*serverGroup{false: &primary, true: &backup}
 	for _, p := range u.Pool().Peers() {
+		g := groups[p.Backup]
 		switch state := p.StateIgnoringFailures(); {
 		case !p.IsAdminUp():
 		case state == upstream.StateUnhealthy || state == upstream.StateChecking:
-			unhealthy = append(unhealthy, p)
+			g.unhealthy = append(g.unhealthy, p)
 		default:
-			usable = append(usable, p)
+			g.usable = append(g.usable, p)
 		}
 	}
-	return usable, unhealthy
+	for _, s := range u.UnresolvedServers() {
+		groups[s.Backup].unresolved = append(groups[s.Backup].unresolved, s)
+	}
+	if primary.isEmpty() {
+		return backup, serverGroup{}
+	}
+	return primary, backup
 }
 
 // probeUpstream connects to the servers of an upstream until one accepts. It does not need t.mu.
@@ -71,20 +92,44 @@ func (t *Tracker) probeUpstream(ctx context.Context, u *upstream.Upstream, previ
 		cause := fmt.Sprintf(`"proxy_bind" needs virtual IP %s`, source)
 		return probeResult{outcome: probeUnknown, cause: cause, needsAddress: true, startedAt: time.Now()}
 	}
-	peers, unhealthy := peersByHealth(u)
-	r := probeResult{outcome: probeReached, hasUnhealthyPeers: len(unhealthy) > 0, startedAt: time.Now()}
+	primary, backup := groupsOf(u)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var reachesBackup bool
+	var probeOfBackups task.Group
+	if len(backup.usable) > 0 {
+		probeOfBackups.Go(func() {
+			reachesBackup = tick.Sleep(ctx, probeHeadStart) && connectToAny(ctx, b, samplePeers(backup.usable)) == nil
+		})
+	}
+	r := probeGroup(ctx, b, primary, previous)
+	if !r.hasFailed() {
+		cancel()
+	}
+	probeOfBackups.Wait()
+	r.hasUnhealthyPeers = len(primary.unhealthy)+len(backup.unhealthy) > 0
+	if r.hasFailed() && reachesBackup {
+		r.hasOnlyBackups = true
+		r.cause = "only backup servers are left: " + r.cause
+		r.timedOut = false // the primary servers return after their fail_timeout, as without probes
+	}
+	return r
+}
+
+func probeGroup(ctx context.Context, b Balancer, g serverGroup, previous probeResult) probeResult {
+	r := probeResult{outcome: probeReached, startedAt: time.Now()}
 	var err error
 	switch {
-	case len(peers) > 0:
-		err = connectToAny(ctx, b, samplePeers(peers))
-	case len(unhealthy) > 0:
+	case len(g.usable) > 0:
+		err = connectToAny(ctx, b, samplePeers(g.usable))
+	case len(g.unhealthy) > 0:
 		r.outcome = probeUnhealthy
 		r.cause = "health checks fail"
 		if previous.outcome != probeUnhealthy { // a successful connection is not repeated
-			err = connectToAny(ctx, b, samplePeers(unhealthy))
+			err = connectToAny(ctx, b, samplePeers(g.unhealthy))
 		}
-	case len(u.UnresolvedServers()) > 0:
-		err = errors.New(upstream.UnresolvedCause(u.UnresolvedServers()))
+	case len(g.unresolved) > 0:
+		err = errors.New(upstream.UnresolvedCause(g.unresolved))
 	default:
 		r.outcome = probeUnknown
 	}

@@ -28,6 +28,9 @@ func hashUpstream(key config.UpstreamKey) upstreamHash {
 	return upstreamHash(crc32.ChecksumIEEE([]byte(key)))
 }
 
+// hashPrimaries identifies the primary servers of an upstream. A node that has only backups asks about those.
+func hashPrimaries(key config.UpstreamKey) upstreamHash { return hashUpstream(key + " primaries") }
+
 // reachRecord holds the probe results that a node publishes.
 type reachRecord struct {
 	failed  []upstreamHash // it reaches no server of these, and asks the other nodes to try

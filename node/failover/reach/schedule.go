@@ -119,7 +119,7 @@ func (t *Tracker) wasYielded() bool {
 }
 
 func (t *Tracker) noteResult(key config.UpstreamKey, r probeResult) {
-	if r.outcome == probeReached {
+	if r.reachesAny() {
 		t.sweep.reachedNone = false
 		t.markReached(key)
 	}
@@ -158,7 +158,7 @@ func (t *Tracker) sweepIfNeeded(ctx context.Context) {
 	sweep.isForHandoff = isForHandoff
 	isNeeded := sweep.startedAt.Before(sweep.wantedAt) || sweep.startedAt.Before(t.entry.beganAt)
 	for _, s := range t.states {
-		mayTake := s.isAsked() && s.result.outcome == probeReached
+		mayTake := s.isAsked() && s.result.reachesAny()
 		mayLeave := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || t.failover.MayHaveUnreachableRival())
 		isStale := t.needsSweep(s) || (mayLeave && sweep.startedAt.Before(s.changedAt) && !s.isMissed() && s.isRequested())
 		isNeeded = isNeeded || ((mayTake || mayLeave) && isStale)
@@ -231,7 +231,7 @@ func (t *Tracker) finishSweep(ctx context.Context, list []*upstream.Upstream, re
 	}
 	sweep.startedAt = startedAt
 	sweep.endedAt = time.Now()
-	sweep.reachedNone = !slices.ContainsFunc(slices.Collect(maps.Values(t.states)), func(s *state) bool { return s.result.outcome == probeReached })
+	sweep.reachedNone = !slices.ContainsFunc(slices.Collect(maps.Values(t.states)), func(s *state) bool { return s.result.reachesAny() })
 	sweep.hasUnexplainedFailure = false
 	lacksUsage := t.lacksUsage()
 	knowsUse := slices.ContainsFunc(slices.Collect(maps.Values(t.index().keysByHash)), func(key config.UpstreamKey) bool { return t.isInUse(key) })

@@ -61,8 +61,16 @@ func (s *state) isRequested() bool   { return time.Since(s.requestedAt) < failur
 func (s *state) isDisregarded() bool { return time.Since(s.disregardedAt) < disregardRetention }
 func (s *state) mayRelapse() bool    { return time.Since(s.regainedAt) < relapseWindow }
 
+// lacking returns what this node asks the others about if the result has failed.
+func (s *state) lacking() upstreamHash {
+	if s.result.hasOnlyBackups {
+		return hashPrimaries(s.key)
+	}
+	return s.hash
+}
+
 func (s *state) setResult(r probeResult) {
-	if r.outcome != s.result.outcome {
+	if r.outcome != s.result.outcome || r.hasOnlyBackups != s.result.hasOnlyBackups {
 		s.changedAt = time.Now()
 	}
 	if r.outcome == probeReached && s.isMissed() {
@@ -178,6 +186,8 @@ type configIndex struct {
 	conf       *config.Config
 	keysByHash map[upstreamHash]config.UpstreamKey
 	modes      map[config.UpstreamKey]config.FailoverMode // except the default
+
+	keysByPrimaries map[upstreamHash]config.UpstreamKey
 }
 
 func (t *Tracker) index() *configIndex {
@@ -186,8 +196,10 @@ func (t *Tracker) index() *configIndex {
 		return &t.configured
 	}
 	t.configured = configIndex{conf: conf, keysByHash: map[upstreamHash]config.UpstreamKey{}, modes: map[config.UpstreamKey]config.FailoverMode{}}
+	t.configured.keysByPrimaries = map[upstreamHash]config.UpstreamKey{}
 	for _, u := range t.balancer.AllUpstreams() {
 		t.configured.keysByHash[hashUpstream(u.Key())] = u.Key()
+		t.configured.keysByPrimaries[hashPrimaries(u.Key())] = u.Key()
 	}
 	for _, u := range conf.Upstreams() {
 		if u.Failover != config.FailoverAuto {
@@ -213,6 +225,11 @@ func (t *Tracker) hasFailed(key config.UpstreamKey) bool {
 	return s != nil && s.result.hasFailed()
 }
 
+// hasNoServer is hasFailed, except that a backup server will do.
+func (t *Tracker) hasNoServer(key config.UpstreamKey) bool {
+	return t.hasFailed(key) && !t.states[key].result.hasOnlyBackups
+}
+
 // trackSuspects tracks the upstreams that this node has a reason to probe. startProbes drops those with "failover off".
 func (t *Tracker) trackSuspects() {
 	for _, u := range t.balancer.TakeUnansweredUpstreams(suspicionDelay) {
@@ -225,7 +242,7 @@ func (t *Tracker) trackSuspects() {
 	}
 	for _, key := range t.balancer.DegradedUpstreams() {
 		if u := t.balancer.Upstream(key); u != nil {
-			if usable, unhealthy := peersByHealth(u); len(usable) == 0 && slices.ContainsFunc(unhealthy, hasFailedChecks) {
+			if primary, _ := groupsOf(u); len(primary.usable) == 0 && slices.ContainsFunc(primary.unhealthy, hasFailedChecks) {
 				t.track(key).suspectedAt = time.Now()
 			}
 		}
@@ -248,7 +265,7 @@ func (t *Tracker) countDemand() {
 		if d.Upstream.WasReached() {
 			t.markReached(key)
 		}
-		t.own.add(key, d.Requests, d.Open, d.Upstream.WasReached() && !t.hasFailed(key))
+		t.own.add(key, d.Requests, d.Open, d.Upstream.WasReached() && !t.hasNoServer(key))
 	}
 	hasOpenedPorts := t.cluster.HasOpenedPorts() // before that, an upgrade adds the counts of the old process
 	traffic := t.balancer.Outcomes()
@@ -295,7 +312,7 @@ func (t *Tracker) trackFailuresOfOthers(records map[string]reachRecord) {
 	askers := map[config.UpstreamKey][]string{}
 	for id, record := range records {
 		for _, h := range record.failed {
-			if key, found := t.index().keysByHash[h]; found {
+			if key := cmp.Or(t.index().keysByHash[h], t.index().keysByPrimaries[h]); key != "" {
 				askers[key] = append(askers[key], id)
 				if s := t.track(key); !slices.Contains(s.askers, id) {
 					s.askedAt = time.Now()
@@ -343,20 +360,26 @@ func (t *Tracker) publishUsage(g *gossip.Gossip, isProbing bool) {
 
 // record returns the results to publish. The failures that move traffic come first, and then the newest, in case not all fit.
 func (t *Tracker) record() (r reachRecord) {
-	var otherFailures []upstreamHash
+	var otherFailures, primaries []upstreamHash
 	newestFirst := slices.SortedFunc(maps.Values(t.states), func(a, b *state) int {
 		return cmp.Or(b.changedAt.Compare(a.changedAt), cmp.Compare(a.key, b.key))
 	})
 	for _, s := range newestFirst {
 		switch {
 		case s.result.hasFailed() && s.isSuspected() && !s.reachedElsewhereSince.IsZero() && !s.isDisregarded():
-			r.failed = append(r.failed, s.hash)
+			r.failed = append(r.failed, s.lacking())
 		case s.result.hasFailed() && s.isSuspected():
-			otherFailures = append(otherFailures, s.hash)
-		case s.result.outcome == probeReached && s.isAsked() && !t.needsSweep(s):
-			r.reached = append(r.reached, s.hash)
+			otherFailures = append(otherFailures, s.lacking())
+		}
+		if !s.result.reachesAny() || !s.isAsked() || t.needsSweep(s) {
+			continue
+		}
+		r.reached = append(r.reached, s.hash)
+		if !s.result.hasOnlyBackups {
+			primaries = append(primaries, hashPrimaries(s.key))
 		}
 	}
+	r.reached = append(r.reached, primaries...)
 	slices.Sort(r.failed) // nodes with the same fault then ask about the same upstreams
 	r.failed = append(r.failed, otherFailures...)
 	// If the other nodes left their traffic to a canary whose version repairs an upstream, the rollout would count them as lost.
@@ -382,13 +405,14 @@ func (t *Tracker) ResourceProblem() string {
 // and another node reaches them.
 func (t *Tracker) Unreachable() map[config.UpstreamKey]string {
 	return t.causes(func(s *state) bool {
-		return (s.isMissed() || s.isRequested()) && s.result.outcome == probeUnreachable && s.recoveringSince.IsZero()
+		hasNoServer := s.result.outcome == probeUnreachable && !s.result.hasOnlyBackups
+		return (s.isMissed() || s.isRequested()) && hasNoServer && s.recoveringSince.IsZero()
 	})
 }
 
 // Disregarded returns, with the cause, the upstreams that only other nodes reach, and that do not count.
 func (t *Tracker) Disregarded() map[config.UpstreamKey]string {
-	return t.causes(func(s *state) bool { return s.isDisregarded() && !s.isMissed() })
+	return t.causes(func(s *state) bool { return s.isDisregarded() && !s.isMissed() && !s.result.hasOnlyBackups })
 }
 
 func (t *Tracker) causes(matches func(*state) bool) map[config.UpstreamKey]string {
