@@ -103,6 +103,7 @@ type Agent struct {
 	majority         majorityTracker
 	returnedAt       map[string]time.Time // by node ID, zero while it is unreachable; see doubtStaleClaims
 	reported         readiness.AddressFacts
+	cutOff           cutOff
 	crashedAt        time.Time // when the agent found that the previous process had crashed, or zero
 	// vipClaimsWithdrawn means that this node has stopped advertising in gossip which virtual IPs it holds or can hold.
 	// It is set when the node loses a virtual IP while it may be partitioned, and cleared when it acquires one or

@@ -19,6 +19,8 @@ const (
 	// A crash is reported for crashReportTime if it brings the number of failures to crashLoopFailures.
 	crashLoopFailures = 3
 	crashReportTime   = 30 * time.Second
+	// cutOffReviewTime is how long after it has been cut off a node is the last choice, and looks for addresses that others have taken.
+	cutOffReviewTime = 5 * time.Second
 	// saveFaultInterval limits the writes of FlapHistory.LastFaultAt during a fault.
 	saveFaultInterval = time.Minute
 )
@@ -109,11 +111,61 @@ func (a *Agent) isCutOff(view *ClusterView) bool {
 	return a.majority.wasSettled && (view.Connectivity.maybePartitioned() || a.majority.hasStalled())
 }
 
+// cutOff describes the last time that this node was cut off. That is a failure only if traffic has had to leave it, which it cannot
+// know before it sees the other nodes again: they may have crashed instead.
+type cutOff struct {
+	lasts          bool
+	beganAt, until time.Time
+	held           VIPIndexSet // at the last update
+	lost           VIPIndexSet // what the node has lost since beganAt, or would have if it had not been waiting
+}
+
+func (c *cutOff) isRecent() bool { return time.Since(c.until) < cutOffReviewTime }
+
+// updateCutOff reports, once, that another node has taken an address because this one was cut off.
+func (a *Agent) updateCutOff(view *ClusterView) (hasLostTraffic bool) {
+	c := &a.cutOff
+	decision := a.opts.Readiness.Decision()
+	held := a.selectVIPs((*address).isHeld)
+	released := c.held &^ held
+	wasCutOff := c.lasts
+	c.held = held
+	c.lasts = a.isCutOff(view)
+	if c.lasts && !c.isRecent() && !wasCutOff {
+		c.beganAt = time.Now()
+		c.lost = 0
+	}
+	if c.lasts && !decision.ReturnsAt.IsZero() {
+		c.lost = a.selectVIPs(anyAddress)
+	}
+	if c.lasts || wasCutOff {
+		c.until = time.Now()
+	} else { // a release that the assignment has asked for is a planned move
+		released &= a.selectVIPs(func(ip *address) bool { return ip.cloud != nil || a.assignedVIPs.Has(ip.index) })
+	}
+	c.lost = (c.lost | released) &^ held
+	if !c.isRecent() || decision.State == readiness.Draining {
+		c.lost = 0
+	}
+	hasLostTraffic = !c.lasts && c.lost&a.selectVIPs(func(ip *address) bool { return ip.isHeldByOther(view, a.opts.SelfID) }) != 0
+	if hasLostTraffic {
+		c.lost = 0
+	}
+	return hasLostTraffic
+}
+
+func (ip *address) isHeldByOther(view *ClusterView, selfID string) bool {
+	return ip.isClaimedByOther(view, selfID, func(c placement.Claim) bool { return c.Held })
+}
+
 // reportFacts passes what the agent has observed to the owner of the node's readiness.
 func (a *Agent) reportFacts(view *ClusterView) {
 	facts := a.reported
 	facts.LinkProblem = a.clientLinkProblem()
-	facts.IsCutOff = a.isCutOff(view)
+	facts.IsCutOff = a.updateCutOff(view)
+	if facts.IsCutOff && a.opts.Readiness.History().LastFaultAt.After(a.cutOff.beganAt.Add(-vipLeaseDuration)) {
+		facts.RepairedAt = time.Now() // the same failure has been counted already, as that of a link for example
+	}
 	facts.RivalYields = slices.ContainsFunc(a.addresses, func(ip *address) bool { return ip.state.RivalYields })
 	for _, ip := range a.addresses {
 		isUsable := ip.state.Able && !ip.link.isWorse
@@ -137,10 +189,10 @@ func (a *Agent) updateWaits(view *ClusterView) {
 		return // new claims would make a holder that can only send count as alive again, and delay the failover
 	}
 	hasOtherSites := a.opts.HasOtherSites != nil && a.opts.HasOtherSites()
-	isLastChoice := a.opts.Readiness.Decision().IsLastChoice
+	isLastChoice := a.opts.Readiness.Decision().IsLastChoice || a.cutOff.isRecent()
 	for _, ip := range a.addresses {
 		servesOtherSites := hasOtherSites && ip.Prefer != a.opts.NodeName
-		hasHolder := ip.isHeld() || ip.isClaimedByOther(view, a.opts.SelfID, func(c placement.Claim) bool { return c.Held })
+		hasHolder := ip.isHeld() || ip.isHeldByOther(view, a.opts.SelfID)
 		isUnheld := !hasHolder && !isPartitioned && ip.cloud == nil // a hook takes long, and its failure is published
 		isAbandoned := ip.unheld.Update(isUnheld) >= maxUnheldTime
 		isLinkFailing := ip.link.failing.Holds() && ip.link.isExpectedToWork(ip.state.Link)
