@@ -31,6 +31,9 @@ type Problem struct {
 	Text      string    `json:"text"`
 	Cause     string    `json:"cause"`
 	Action    string    `json:"action"` // the remedy suggested to the operator
+
+	// MinDuration is how long a node must observe the problem before it reports it, because planned changes cause it briefly.
+	MinDuration time.Duration `json:"-"`
 }
 
 // Description returns the problem with its cause.

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/vip"
@@ -18,6 +19,9 @@ const (
 	KindBGPSessionDown        = "bgp_session_down"
 	KindBGPAddressUnavailable = "bgp_address_unavailable"
 )
+
+// handoverTime is how long an address that moves may seem to have no holder or two, because gossip is not atomic.
+const handoverTime = 5 * time.Second
 
 var problemKinds = admin.ProblemKinds{
 	KindVIPUnassigned: {
@@ -87,10 +91,16 @@ func (ip VirtualIP) problems(node, subject string) (list []admin.Problem) {
 	switch {
 	case len(ip.Nodes) == 0:
 		text := fmt.Sprintf("virtual IP %s is not assigned to any node", ip.Address)
-		list = append(list, problemKinds.New(KindVIPUnassigned, ip.Address, text, "no reachable node holds it"))
+		p := problemKinds.New(KindVIPUnassigned, ip.Address, text, "no reachable node holds it")
+		if ip.hasCandidate {
+			p.MinDuration = handoverTime
+		}
+		list = append(list, p)
 	case len(ip.Nodes) > 1:
 		text := fmt.Sprintf("virtual IP %s is assigned to several nodes", ip.Address)
-		list = append(list, problemKinds.New(KindVIPConflict, ip.Address, text, admin.JoinNames(ip.Nodes)+" hold it"))
+		p := problemKinds.New(KindVIPConflict, ip.Address, text, admin.JoinNames(ip.Nodes)+" hold it")
+		p.MinDuration = handoverTime
+		list = append(list, p)
 	}
 	if ip.Problem != "" {
 		text := fmt.Sprintf("%s cannot hold virtual IP %s", subject, ip.Address)

@@ -19,6 +19,8 @@ type VirtualIP struct {
 	NoStandby bool `json:"no_standby,omitempty"`
 	// Hook is nil if the virtual IP has no "run=" program.
 	Hook *HookStatus `json:"hook,omitempty"`
+
+	hasCandidate bool // some ready node can hold it
 }
 
 // HookStatus describes the runs of a virtual IP's "run=" program on this node.
@@ -34,6 +36,7 @@ func (s *Service) VirtualIPs() (list []VirtualIP) {
 	}
 	for _, v := range s.VIPStatus() {
 		status := VirtualIP{Address: v.Address, Nodes: []admin.NodeName{}, Problem: v.Problem, Warning: v.Warning, NoStandby: v.NoFailoverNode}
+		status.hasCandidate = v.HasCandidate
 		if v.HasHook {
 			status.Hook = &HookStatus{Problem: v.HookProblem, Failures: v.HookFailures}
 		}

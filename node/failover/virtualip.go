@@ -118,6 +118,7 @@ type VIPStatus struct {
 	HasGateway     bool
 	Warning        string // a risk in the setup, or ""
 	NoFailoverNode bool   // no other node could take over the virtual IP from this one
+	HasCandidate   bool   // some ready node can hold it
 }
 
 // VIPStatus returns the holders of each configured virtual IP.
@@ -147,6 +148,7 @@ func (s *Service) VIPStatus() (list []VIPStatus) {
 			standby = standby || (ok && n.Ready && !self && !claim.IsLastResort())
 		}
 		status.NoFailoverNode = here && !standby
+		status.HasCandidate = here || standby
 		list = append(list, status)
 	}
 	return list

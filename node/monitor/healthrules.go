@@ -172,22 +172,28 @@ func (o *nodeHealthSnapshot) isLoneWitness() bool {
 	return o.status.Witness && !slices.ContainsFunc(o.members, func(m admin.Node) bool { return m.Alive && !m.Witness })
 }
 
+// electionTime is how long a transfer of leadership, or the rejoining after a recovery, may take before it is a problem.
+const electionTime = 3 * time.Second
+
 func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 	if o.epochMismatch != "" {
-		o.addFinding(kindEpochMismatch, "", "nodes serve different states after a recovery", o.epochMismatch)
+		o.addFinding(kindEpochMismatch, "", "nodes serve different states after a recovery", o.epochMismatch).MinDuration = electionTime
 	}
 	if c.WaitingFor != "" {
 		text, cause, _ := strings.Cut(c.WaitingFor, ": ")
 		o.addFinding(KindClusterNotFormed, "", text, cause)
 	} else if !c.Quorum && o.status.RaftStopped == "" {
 		cause := "no leader is elected"
+		minDuration := electionTime
 		if c.Voters > 0 && 2*len(c.Unreachable) >= c.Voters {
 			cause = fmt.Sprintf("%d of %d voters are unreachable", len(c.Unreachable), c.Voters)
+			minDuration = 0
 		}
 		if impaired := admin.DescribeVotersWithoutStorage(o.members); impaired != "" {
 			cause += "; " + impaired
 		}
 		f := o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
+		f.MinDuration = minDuration
 		f.Action = cmp.Or(c.RecoveryAdvice, f.Action)
 		if o.isLoneWitness() {
 			f.Text = "no quorum: the witness reaches no node that serves clients, so the site may be down"

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -25,6 +26,7 @@ type observer struct {
 	mu                  sync.Mutex
 	problemTracker      problemTracker
 	logged              problemLog
+	withheldSince       map[string]time.Time // by ID, the problems that have yet to last for their MinDuration
 	lastLostPacketCount uint64
 	lastPacketLoss      time.Time
 	clockSkewSince      time.Time // when a health query first found the current clock skew
@@ -154,11 +156,32 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	}
 	o.featureProblems = append(o.featureProblems, svc.upstreams.check(o.now)...)
 	o.featureProblems = append(o.featureProblems, svc.stalls.check(o.now)...)
-	findings = o.evaluate()
+	o.evaluate()
 	grace := max(startupGracePeriod, startupGracePerNode*time.Duration(len(o.members)))
 	isSettled := o.now.Sub(svc.env.Started) > grace && !svc.cluster.IsAdmittingCrowd()
+	if isSettled { // a node that starts is not healthy before it has a leader and its addresses have holders
+		m.withholdBriefProblems(&o)
+	}
 	messages = m.recordChanges(&o, isSettled || o.status.Cluster == nil)
-	return findings, o.status.Cluster != nil && o.status.Cluster.Quorum
+	return o.findings, o.status.Cluster != nil && o.status.Cluster.Quorum
+}
+
+// withholdBriefProblems removes the new findings that have not lasted for their MinDuration.
+func (m *observer) withholdBriefProblems(o *nodeHealthSnapshot) {
+	withheld := map[string]time.Time{}
+	var lasting []nodeProblem
+	for _, f := range o.findings {
+		_, isReported := m.problemTracker.Problems[f.ID]
+		since := cmp.Or(m.withheldSince[f.ID], o.now)
+		if !isReported && o.now.Sub(since) < f.MinDuration {
+			withheld[f.ID] = since
+			continue
+		}
+		f.Since = cmp.Or(f.Since, since)
+		lasting = append(lasting, f)
+	}
+	m.withheldSince = withheld
+	o.findings = lasting
 }
 
 // recordChanges records events for what has changed since the last snapshot, and returns the messages for the error log.
