@@ -49,6 +49,7 @@ func (g *Gossip) ackPayload() pingAckPayload {
 func (g *Gossip) onPingAck(id nodeID, d pingAckPayload) {
 	g.lastPingAckUnixNanos.Store(time.Now().UnixNano())
 	g.members.update(id, func(m *Member) {
+		m.AckedAt = time.Now()
 		if m.Boot == d.bootCount {
 			m.ClientConns = d.clientConns
 			m.AppliedIndex = max(m.AppliedIndex, d.appliedIndex)

@@ -137,6 +137,7 @@ type Member struct {
 	AliveChangedAt time.Time // when Alive last changed, as seen by this node
 	AppliedIndex   uint64    // the last applied Raft index that the member reported
 	ClientConns    uint16    // the member's number of client connections, as of the last ping
+	AckedAt        time.Time // when it last answered a ping directly, rather than through another member
 }
 
 // memberList holds the live members and, for a while, the dead ones.

@@ -19,6 +19,12 @@ func (c *Cluster) isInOtherEpoch(id string) bool {
 	return raft != nil && raft.IsInOtherEpoch(state.NodeID(id))
 }
 
+// IsPartedByRecovery reports whether a forced recovery separates this node from node id. A node that has missed the recovery, and that
+// no recovered node can connect to, learns of it only from gossip.
+func (c *Cluster) IsPartedByRecovery(id string) bool {
+	return c.isInOtherEpoch(id) || decodeVoterList(c.membershipRecord(id, keyVoters)).Epoch > c.State().Cluster().Epoch
+}
+
 // hasSupersededState reports whether a forced recovery has voided the node table, and with it the removals of nodes.
 func (c *Cluster) hasSupersededState() bool {
 	raft := c.Raft()

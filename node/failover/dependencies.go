@@ -27,6 +27,7 @@ type clusterAPI interface {
 	HasLeftGossip() bool
 	HasOpenedPorts() bool
 	IsJoiningExistingCluster() bool
+	IsPartedByRecovery(id string) bool
 	IsRejoining() bool
 	IsWitness() bool
 	Majority() cluster.Majority

@@ -2,12 +2,14 @@ package failover
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
 )
 
@@ -22,6 +24,9 @@ const (
 	refreshInterval = 500 * time.Millisecond
 	// rejoinTime is how long a process needs in an upgrade to find the other nodes and their probe results.
 	rejoinTime = 3 * time.Second
+	// A node is parted from one that has answered no ping directly for partedTime. Raft needs up to reconnectTime after that has ended.
+	partedTime    = 2 * time.Second
+	reconnectTime = 15 * time.Second
 	// standBackTime outlasts a drain's wait for gossip, and the move that follows.
 	standBackTime = 30 * time.Second
 )
@@ -116,6 +121,7 @@ func (s *Service) clusterFacts() readiness.ClusterFacts {
 		AwaitsAdmission: s.cluster.AwaitsAdmission(),
 		Self:            s.nodeOf(s.self(), s.cluster.SelfCapabilities()),
 	}
+	facts.HolderIsInOtherEpoch = len(s.cluster.Config().Addresses) > 0 && slices.ContainsFunc(s.cluster.Members(), s.isHolderInOtherEpoch)
 	if s.replica != nil {
 		facts.LacksRoutes = !s.replica.HasRoutes()
 		facts.Outdated = s.replica.OutdatedCause()
@@ -136,10 +142,29 @@ func (s *Service) clusterFacts() readiness.ClusterFacts {
 			continue
 		}
 		other := s.nodeOf(&m, s.cluster.MemberCapabilities(m))
-		other.IsUnproven = isUnproven(m, s.cluster.PortsOpenedAt(), followTimeout)
+		other.IsUnproven = isUnproven(m, s.cluster.PortsOpenedAt(), followTimeout) || s.isPartedFromEqual(m, facts.Self.Capabilities)
 		facts.Others = append(facts.Others, other)
 	}
 	return facts
+}
+
+func (s *Service) isHolderInOtherEpoch(m gossip.Member) bool {
+	isOtherReadyNode := m.Alive && m.Ready && m.ID != string(s.cluster.SelfID())
+	return isOtherReadyNode && len(placement.HeldVIPs(m.Addresses)) > 0 && s.cluster.IsPartedByRecovery(m.ID)
+}
+
+// isPartedFromEqual reports whether this node lacks only the link to m, its partner in a pair with a witness, and has missed no change.
+// Which of the two follows the log then depends on which happens to lead, and a move to m could not keep the connections.
+func (s *Service) isPartedFromEqual(m gossip.Member, own capability.Set) bool {
+	isPartner := !m.Witness && s.cluster.NumAliveNodes() > 2 && len(s.cluster.OtherServingNodes()) == 1
+	if !isPartner {
+		return false
+	}
+	if time.Since(m.AckedAt) >= partedTime {
+		s.partedAt = time.Now()
+	}
+	lacksOnlyLeader := own|capability.FollowsLog == capability.All
+	return lacksOnlyLeader && time.Since(s.partedAt) < reconnectTime && m.AppliedIndex <= s.cluster.Raft().State().Index()
 }
 
 // comparesItself reports whether the current decision depends on the other nodes.

@@ -61,6 +61,7 @@ type Service struct {
 	readiness    *readiness.Owner
 	factsMu      task.SlowMutex // keeps older facts from replacing newer ones
 	factsChanged chan struct{}  // wakes followCluster
+	partedAt     time.Time      // when the partner was last alive only through the witness; guarded by factsMu
 
 	reach        *reach.Tracker
 	reachChanged chan struct{} // wakes monitorService: this node has entered service, or another has changed its state or its probe results

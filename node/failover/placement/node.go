@@ -24,7 +24,7 @@ type Node struct {
 	Faults        capability.Faults
 	Claims        []Claim // the held addresses are in the order in which the node acquired them
 	HasBGPSession bool    // in its own offer: it announces a route
-	IsUnproven    bool    // it may claim to follow the log only because it has just started; set only for ranking
+	IsUnproven    bool    // that it follows the log is no advantage: it has just started, or has no newer state; only for ranking
 
 	// The other fields are set for a drain or a report, which ask the node for an offer. That also updates the fields above.
 

@@ -79,7 +79,7 @@ func Decide(f Facts, past History, now time.Time) (Decision, History) {
 	}
 	isRecovering := h.IsFaulty || !d.ReturnsAt.IsZero()
 	mayServeWorse := self.MissesUpstream() || f.Service.IsInDoubt || f.Service.IsUntested
-	standsBack := now.Before(f.StandsBackUntil) || self.FailsLocalCheck()
+	standsBack := now.Before(f.StandsBackUntil) || self.FailsLocalCheck() || f.Cluster.HolderIsInOtherEpoch
 	d.IsLastChoice = isRecovering || mayServeWorse || standsBack
 	if self.ServesNobody() {
 		d.Loss = Loss{IsKnown: true, Percent: 100, Yields: true}

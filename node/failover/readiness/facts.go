@@ -32,6 +32,9 @@ type ClusterFacts struct {
 	Isolated        bool   // no node answers, but gossip has not declared them dead yet
 	LacksRoutes     bool   // an Ingress controller has yet to load its routes
 	Outdated        string // why it cannot follow the Kubernetes API server, or ""
+	// HolderIsInOtherEpoch means that a forced recovery separates this node from a ready one that holds a virtual IP. That node could
+	// not pass its connections on, and one of the two is about to lose its state.
+	HolderIsInOtherEpoch bool
 	// SettleTime is how long a difference must last before it moves traffic. When a fault hits all nodes, their reports arrive within it.
 	SettleTime time.Duration
 
@@ -55,7 +58,7 @@ type ServiceFacts struct {
 // AddressFacts comes from the agent of the virtual IPs.
 type AddressFacts struct {
 	LinkProblem string // why clients cannot reach this node, although they reach another; or ""
-	IsCutOff    bool   // the node has lost its majority, or has stalled
+	IsCutOff    bool   // another node has just been found to have taken an address while this one had no majority, or stalled
 	// FailedAt and RepairedAt are when a single address last became unusable or usable. Only these moments count as faults, so that a
 	// lasting one does not keep the other addresses away.
 	FailedAt, RepairedAt time.Time
