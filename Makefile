@@ -150,8 +150,15 @@ cover: runtests ## Show the test coverage of each package. WEIR_SLOW_TESTS=1 inc
 ##@ Tests of whole clusters
 .PHONY: simulate test-scenarios test-matrix test-aging soak planted-bugs test-docs test-machines
 
-simulate: runtests ## Search for failures in random histories of simulated clusters. Options: TIME=10m, COUNT=100, SEED=1, CLUSTER='nodes=3', STOP=1, SHORTEN=0, or HISTORY=file to run one.
-	@cd cluster-test/search && $(SCENARIOS) HISTORY="$(abspath $(HISTORY))" $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^$(if $(HISTORY),TestHistory,TestSearch)$$'
+# COVER=1 measures the packages of the control plane that a simulated node can run.
+comma := ,
+SEARCH_PKG := consensus/... gossip $(addprefix node/,capability cluster poolsync statesync/... store transport failover \
+              $(addprefix failover/,localcheck placement reach readiness steering vip) \
+              $(addprefix feature/,lifecycle members purge release rollout rolls sharedload))
+SEARCH_COVER = $(if $(COVER),-coverpkg=$(subst $() ,$(comma),$(addprefix github.com/weir-lb/weir/,$(SEARCH_PKG))))
+simulate: runtests ## Search for failures in random histories of simulated clusters. Options: TIME=10m, COUNT=100, SEED=1, CLUSTER='nodes=3', STOP=1, SHORTEN=0, COVER=1, or HISTORY=file to run one.
+	@cd cluster-test/search && $(SCENARIOS) HISTORY="$(abspath $(HISTORY))" $(GOTEST_SELECTED) -timeout 0 $(SEARCH_COVER) $(TESTFLAGS) \
+		-run '^$(if $(HISTORY),TestHistory,TestSearch)$$'
 
 RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP|TestBGP)
 test-scenarios: runtests ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.

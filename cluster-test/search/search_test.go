@@ -8,7 +8,7 @@
 //	run_test.go         runs the steps, and then repairs everything
 //	invariants_test.go  the invariants, the checks of each round of requests, and those after the repair
 //	promise*_test.go    which invariants must hold under the current faults, with the exceptions
-//	tally_test.go       counts the steps and the checks
+//	tally_test.go       counts the steps and the checks; coverage_test.go counts the code that has run
 //
 // Each of the other files has the operations and the checks of one subject.
 package search
@@ -108,6 +108,7 @@ type search struct {
 	remaining      uint64
 	passed, failed int
 	tally          tally
+	coverage       coverage
 }
 
 // TestSearch runs the histories of consecutive seeds, one on each CPU.
@@ -126,6 +127,7 @@ func TestSearch(t *testing.T) {
 		nextSeed:  numberFromEnv(t, "SEED", rand.N[uint64](1e9)),
 		remaining: numberFromEnv(t, "COUNT", math.MaxUint64),
 		tally:     tally{},
+		coverage:  coverage{},
 	}
 	fmt.Printf("running the histories from seed %d\n", s.nextSeed)
 	began := time.Now()
@@ -139,6 +141,9 @@ func TestSearch(t *testing.T) {
 	}
 	workers.Wait()
 	fmt.Printf("\n%s\n", s.tally.report(slices.Sorted(maps.Keys(operations()))))
+	if testing.CoverMode() != "" {
+		fmt.Printf("%s\nThe profile is %s\n\n", s.coverage.report(), s.writeResult("coverage.out", s.coverage.profile()))
+	}
 	fmt.Printf("%d of %d histories hold all invariants, after %v\n", s.passed, s.passed+s.failed, time.Since(began).Round(time.Second))
 }
 
@@ -209,6 +214,7 @@ func (s *search) count(r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tally.add(r.output)
+	s.coverage.add(r.profile)
 	if r.err != nil {
 		s.failed++
 		return
@@ -221,16 +227,18 @@ func (s *search) count(r result) {
 
 func (s *search) save(seed uint64, h history, found result) {
 	text := fmt.Sprintf("# Seed %d: %v\n%s", seed, found.err, h)
-	path, _ := filepath.Abs(fmt.Sprint(resultsDir, "/", seed)) // without a working directory, the writes fail too
-	fmt.Printf("\n%s# Saved as %s.txt, with the output in %[2]s.log\n", text, path)
-	err := cmp.Or(
-		os.MkdirAll(resultsDir, 0o755),
-		os.WriteFile(path+".txt", []byte(text), 0o644),
-		os.WriteFile(path+".log", []byte(found.output), 0o644),
-	)
-	if err != nil {
+	historyPath := s.writeResult(fmt.Sprint(seed, ".txt"), text)
+	logPath := s.writeResult(fmt.Sprint(seed, ".log"), found.output)
+	fmt.Printf("\n%s# Saved as %s, with the output in %s\n", text, historyPath, logPath)
+}
+
+// writeResult writes a file in resultsDir, and returns its path.
+func (s *search) writeResult(name, text string) string {
+	path, _ := filepath.Abs(filepath.Join(resultsDir, name)) // without a working directory, the write fails too
+	if err := cmp.Or(os.MkdirAll(resultsDir, 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
 		s.t.Error(err)
 	}
+	return path
 }
 
 // result is that of one history.
@@ -238,6 +246,7 @@ type result struct {
 	err       error
 	invariant string // that is violated; empty if the run has failed in another way
 	output    string
+	profile   string // of the coverage, if the test is built for that
 }
 
 var violation = regexp.MustCompile(`invariant (\d) is violated: .*`)
@@ -247,8 +256,18 @@ func runInProcess(h history, draw string) result {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestHistory$", "-test.timeout=20m")
 	cmd.Env = append(os.Environ(), "HISTORY=/dev/stdin", "DRAW="+draw, "GOMAXPROCS=1", "GOGC=400")
 	cmd.Stdin = strings.NewReader(h.String())
+	dir, err := os.MkdirTemp("", "weir-history")
+	if err != nil {
+		return result{err: err}
+	}
+	defer os.RemoveAll(dir)
+	profilePath := filepath.Join(dir, "coverage.out")
+	if testing.CoverMode() != "" {
+		cmd.Args = append(cmd.Args, "-test.coverprofile="+profilePath)
+	}
 	output, err := cmd.CombinedOutput()
-	r := result{output: string(output)}
+	profile, _ := os.ReadFile(profilePath) // a crash leaves none
+	r := result{output: string(output), profile: string(profile)}
 	if match := violation.FindStringSubmatch(r.output); match != nil {
 		r.err = fmt.Errorf("%s", match[0])
 		r.invariant = match[1]
