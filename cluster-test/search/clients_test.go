@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -15,11 +16,15 @@ const requestTimeout = 3 * time.Second
 
 // entrances returns the addresses to which new clients connect now: the virtual IPs, the answer of the cluster's DNS zone, or the
 // nodes that an external load balancer finds ready.
-func (r *run) entrances() []string {
+func (r *run) entrances() []string { return r.entrancesAmong(r.running()) }
+
+var errNoEntrance = errors.New("clients find no ready node")
+
+// entrancesAmong asks only some nodes. Any goroutine may call it.
+func (r *run) entrancesAmong(nodes []*node) []string {
 	if len(r.addresses) > 0 {
 		return r.addresses
 	}
-	nodes := r.running()
 	answers := make([][]string, len(nodes))
 	inParallel(nodes, func(i int, n *node) {
 		switch addr := n.Addr.String(); {

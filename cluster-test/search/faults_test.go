@@ -203,6 +203,7 @@ func (r *run) prepareFault(args []string) *plan {
 		r.faults = append(r.faults, f)
 		r.inject(f)
 		r.promises.faultAdded(f)
+		r.timeFailover()
 		if mustKeepSessions {
 			r.stallRequests(f.nodes[0])
 		}

@@ -53,7 +53,7 @@ func (r *run) checkClients() {
 	r.promises.update()
 	start := time.Now()
 	r.rounds++
-	err := errors.New("clients find no ready node")
+	err := errNoEntrance
 	entrances := r.entrances()
 	r.checkMovesHelp(entrances)
 	if len(entrances) > 0 {
@@ -65,6 +65,7 @@ func (r *run) checkClients() {
 		r.outage.count = 0
 	}
 	r.checkOutage(start, mayFail, err)
+	r.checkFailoverTime()
 	for _, address := range r.addresses {
 		r.checkAddress(address)
 	}

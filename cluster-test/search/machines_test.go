@@ -16,8 +16,9 @@ type node struct {
 	stops     int
 	stopped   bool
 	stoppedAt time.Time
-	replaced  bool // it stays stopped, unless it returns late
-	removed   bool // it never returns
+	failedAt  time.Time // when it last stopped, or lost the ability to vote
+	replaced  bool      // it stays stopped, unless it returns late
+	removed   bool      // it never returns
 	drained   bool
 	starting  bool // it has not opened its ports as a member yet
 	unaware   bool // it has a fault that it finds only when it gets clients
@@ -92,7 +93,7 @@ func onNodes(action func(r *run, method string, nodes ...*node)) func(*run, []st
 
 func (r *run) stop(method string, nodes ...*node) {
 	isClean := method == "quit" || method == "term"
-	quitsAlone := method == "quit" && len(nodes) == 1 && r.promises.isIntact()
+	stopsAlone := isClean && len(nodes) == 1 && r.promises.isIntact()
 	handsOverVote := isClean && len(nodes) == 1 && r.promises.isSettledPair()
 	for _, n := range nodes {
 		r.promises.nodeStops(n)
@@ -101,12 +102,17 @@ func (r *run) stop(method string, nodes ...*node) {
 		n.stoppedAt = time.Now()
 		n.drained = false
 	}
-	isPlanned := len(r.addresses) > 0 && (quitsAlone || !slices.ContainsFunc(nodes, r.mayHoldAddress))
+	hasClients := slices.ContainsFunc(nodes, r.mayHoldAddress)
+	isPlanned := len(r.addresses) > 0 && (stopsAlone || !hasClients)
 	if isPlanned {
 		r.promises.nodesChangedAsPlanned(nodes...)
 	} else {
 		r.promises.nodesChanged(nodes...)
 	}
+	if method == "term" && hasClients {
+		r.promises.allowFailures(handoverTime + r.promises.hookLimit())
+	}
+	r.timeFailover()
 	if method != "quit" {
 		r.cutDownloads(nodes...)
 	}

@@ -76,27 +76,35 @@ func (p *promises) isUndetectable() bool {
 // allowFailover lets requests fail for the time of a failover.
 func (p *promises) allowFailover() { p.allowFailures(p.failoverLimit()) }
 
-// failoverLimit is longer for each node that may be tried in vain.
+// failoverLimit follows the tables of docs/reference/failover.md and clustering.md. It is longer for each node that may be tried in vain.
+// It leaves out the TTL of DNS failover, because the clients look the name up for each request.
 func (p *promises) failoverLimit() time.Duration {
-	limit := failoverTime
-	if p.r.entry == "dns" || len(p.failed) > 1 || !p.r.allHave(reachPeers) {
-		limit = detectionTime
+	failing := len(filter(p.r.members(), p.isFailing))
+	unable := len(filter(p.r.running(), p.mustGiveUpTraffic))
+	limit := time.Duration(unable) * giveUpTime // it includes the move
+	switch {
+	case failing > 1 && 2*len(p.failed) > len(p.settled):
+		limit += detectionTime + time.Duration(failing)*time.Second
+	case failing > 1:
+		limit += detectionTime
+	case failing == 1 || unable == 0 || !p.r.allHave(reachClients):
+		limit += failoverTime
 	}
-	if 2*len(p.failed) > len(p.settled) {
-		limit += time.Duration(len(p.failed)) * time.Second
+	return limit + p.hookLimit()
+}
+
+// isFailing reports whether the other nodes may not yet agree that a node has failed.
+func (p *promises) isFailing(n *node) bool {
+	return time.Since(n.failedAt) < detectionTime || (n.isUp() && !p.r.has(n, reachPeers))
+}
+
+// hookLimit returns the time that the provider's API adds to the move of a cloud address.
+func (p *promises) hookLimit() time.Duration {
+	if p.r.entry != "cloud" {
+		return 0
 	}
-	if p.r.entry == "cloud" {
-		limit += hookTime
-	}
-	for _, n := range p.r.running() {
-		if p.mustGiveUpTraffic(n) {
-			limit += giveUpTime
-		}
-		if p.r.entry == "cloud" && !p.r.has(n, runHook) {
-			limit += hookTimeout
-		}
-	}
-	return limit
+	lacksHook := func(n *node) bool { return !p.r.has(n, runHook) }
+	return hookTime + time.Duration(len(filter(p.r.running(), lacksHook)))*hookTimeout
 }
 
 func (p *promises) allowFailures(limit time.Duration) {

@@ -10,8 +10,9 @@ import (
 
 // The time limits of the invariants.
 const (
+	handoverTime    = time.Second      // a node has stopped cleanly
 	failoverTime    = 3 * time.Second  // a node has failed
-	detectionTime   = 8 * time.Second  // the same, if no other node can confirm it
+	detectionTime   = 8 * time.Second  // several nodes have failed at once
 	giveUpTime      = 10 * time.Second // a node runs, but cannot serve
 	hookTimeout     = 30 * time.Second
 	voterSettleTime = 45 * time.Second // votes have moved to the working nodes
@@ -164,6 +165,9 @@ func (p *promises) hasHealed() bool {
 func (p *promises) nodesChanged(failed ...*node) {
 	p.excuseStalledUsers()
 	p.failed = append(without(p.failed, failed), failed...)
+	for _, n := range failed {
+		n.failedAt = time.Now()
+	}
 	if !p.keepsHolder() {
 		p.fixedHolders = nil
 	}

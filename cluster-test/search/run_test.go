@@ -41,6 +41,8 @@ type run struct {
 	moves    map[string]*addressMoves
 	traffic  traffic
 	tally    tally
+
+	failoverTimer *failoverTimer // of the last failure, until it is judged
 }
 
 // stepSource passes the steps of a history to yield, which runs them.
