@@ -44,7 +44,7 @@ func (r *run) checkAddress(address string) {
 
 	m := r.moves[address]
 	conflicting := filter(holders, func(n *node) bool { return n.isUp() && r.has(n, reachClients) })
-	if len(conflicting) < 2 {
+	if len(conflicting) < 2 || r.isSegmentSplit() {
 		m.conflictSince = time.Now()
 	}
 	if !m.conflictSince.IsZero() && time.Since(m.conflictSince) > conflictTime+requestTimeout {

@@ -28,6 +28,7 @@ func commandOperations() map[string]operation {
 		"remove":            command{followUpWeight: 2, delays: duringWrite, isPossible: hasReplaced, run: (*run).removeReplacedNode}.operation(),
 		"rotate-sticky-key": command{weight: 8, delays: duringSeconds, suits: hasCookies, run: (*run).rotateStickyKey}.operation(),
 		"rotate-gossip-key": command{weight: 2, delays: duringSeconds, run: (*run).rotateGossipKey}.operation(),
+		"inspect":           command{weight: 2, run: (*run).inspect}.operation(),
 		"recover":           {weight: 3, followUpWeight: 1, prepare: (*run).prepareRecovery},
 	}
 }
@@ -69,6 +70,24 @@ func (r *run) transferLeadership(n *node, _ []string) bool {
 	isUnchanged := before != nil && after != nil && after.ID == before.ID
 	if r.isEnforced("a transfer changes the leader", mayFail()) && isUnchanged {
 		r.violate(truthfulCommands, "%s still leads after a transfer", before.Name)
+	}
+	return true
+}
+
+// inspect runs the commands with which an operator looks for a fault. They must end, whatever has failed.
+func (r *run) inspect(n *node, _ []string) bool {
+	commands := []string{"cluster members", "cluster status"}
+	if len(r.addresses) > 0 {
+		commands = append(commands, "cluster failover")
+	}
+	if hasSharedConfig(r.settings) {
+		commands = append(commands, "config status", "config history")
+	}
+	mayFail := r.promises.mayDisturbCommand()
+	for _, text := range commands {
+		if exitCode := r.command(n, words(text)...); r.isEnforced("a report succeeds", mayFail()) && exitCode != 0 {
+			r.violate(truthfulCommands, "weir %s fails on %s in a healthy cluster", text, n)
+		}
 	}
 	return true
 }

@@ -28,9 +28,8 @@ type drawer struct {
 }
 
 func newDrawer(seed uint64) *drawer {
-	random := rand.New(rand.NewPCG(seed, 0))
 	all := focuses()
-	return &drawer{random: random, focus: all[random.IntN(len(all))]}
+	return &drawer{random: rand.New(rand.NewPCG(seed, 0)), focus: all[seed%uint64(len(all))]} // even a short search has each focus
 }
 
 func (d *drawer) drawCluster() settings {
@@ -50,7 +49,7 @@ func (d *drawer) drawCluster() settings {
 // drawSteps is a stepSource. It draws each step when the previous one has run, from those that can take effect then.
 func (d *drawer) drawSteps(r *run, yield func(step)) {
 	used := d.drawOperations(r.settings)
-	if d.focus.plots != nil && d.random.IntN(2) == 0 {
+	if d.focus.plots != nil && (d.focus.operations == nil || d.random.IntN(2) == 0) {
 		d.drawRandomSteps(r, used, d.random.IntN(2), yield)
 		d.drawPlot(r, d.focus.plots.draw(d.random), yield)
 		d.drawRandomSteps(r, used, d.random.IntN(2), yield)

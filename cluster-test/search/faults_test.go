@@ -25,6 +25,7 @@ const (
 	reachSearch // see minor_test.go
 	reachReports
 	passCheck // see localcheck_test.go
+	listen
 
 	reachMinor = reachSearch | reachReports
 	serve      = reachClients | reachBackends | accept
@@ -59,6 +60,7 @@ func dependencies() map[string]dependency {
 	nameServer := link(resolveNames, fixed(simhost.Traffic, "", 53))
 	nameServer.suits = hasDiscovery
 	hook := dependency{provides: runHook, calls: hookCalls, err: errors.New("exit status 1"), delay: slowHookDelay}
+	port := dependency{provides: listen, calls: fixed(simhost.Listen, "", 80), err: syscall.EADDRINUSE} // it matters at the next start
 	return map[string]dependency{
 		"network":         link(reachClients|reachBackends|reachMinor|reachPeers|runHook, allLinks),
 		"clients":         link(reachClients, clientLinks),
@@ -68,6 +70,7 @@ func dependencies() map[string]dependency {
 		"search-backend":  only("upstreams", "3", link(reachSearch, minorLinks(reachSearch))),
 		"reports-backend": only("upstreams", "3", link(reachReports, minorLinks(reachReports))),
 		"peers":           link(reachPeers, peerLinks),
+		"segment":         link(reachPeers, segmentLinks),
 		"one-peer":        link(reachPeers, firstPeerLink),
 		"raft-port":       link(reachPeers, fixed(simhost.Traffic, "tcp", nodetest.RaftPort)),
 		"udp":             link(reachPeers, fixed(simhost.Traffic, "udp", nodetest.GossipPort)),
@@ -75,6 +78,7 @@ func dependencies() map[string]dependency {
 		"disk":            {provides: store, calls: diskCalls, err: syscall.ENOSPC, delay: 300 * time.Millisecond},
 		"hook":            only("entry", "cloud", hook),
 		"local-check":     localCheckDependency(),
+		"port":            only("config", "shared", port),
 		// weir keeps a reserve of descriptors for everything but new clients.
 		"descriptors": {provides: accept, calls: fixed(simhost.Accept, "", 80), err: syscall.EMFILE},
 	}
@@ -130,6 +134,20 @@ func peerLinks(r *run, _ *node, others []*node) (links []simhost.Fault) {
 	return links
 }
 
+// segmentLinks is peerLinks with ARP. Both sides still reach the gateway, so both may hold a virtual IP.
+func segmentLinks(r *run, n *node, others []*node) []simhost.Fault {
+	links := peerLinks(r, n, others)
+	for i := range links {
+		links[i].Protocol = ""
+	}
+	return slices.Compact(links)
+}
+
+// isSegmentSplit reports whether some nodes may not get each other's frames.
+func (r *run) isSegmentSplit() bool {
+	return slices.ContainsFunc(r.faults, func(f *fault) bool { return f.name == "segment" })
+}
+
 func firstPeerLink(r *run, n *node, _ []*node) []simhost.Fault {
 	return peerLinks(r, n, r.firstPeer(n))
 }
@@ -168,16 +186,24 @@ type fault struct {
 	nodes     []*node
 	repairs   []func() // empty while a flapping dependency works
 	changedAt time.Time
+	endsAt    time.Time // zero unless it ends by itself
 }
 
 // maxFaults limits the faults at a time, because little is promised beside many.
 const maxFaults = 4
+
+// An outage is a short loss of the network. On all nodes, it is a switch that forwards nothing.
+var (
+	outageTimes = words("1s 2s 3s 4s 6s 8s 8s")
+	outageNodes = append(words("all all all all"), someNodes...)
+)
 
 func faultOperations() map[string]operation {
 	names := append(slices.Sorted(maps.Keys(dependencies())), "peers", "peers", "peers", "peers", "network", "backends", "disk", "hook")
 	faults := func(r *run) []*fault { return r.faults }
 	return map[string]operation{
 		"break":  {weight: 24, followUpWeight: 1, parameters: []choices{names, faultModes, someNodes}, prepare: (*run).prepareFault},
+		"outage": {weight: 4, parameters: []choices{outageTimes, {"dead", "unplugged"}, outageNodes}, prepare: (*run).prepareOutage},
 		"repair": {weight: 2, followUpWeight: 2, prepare: onFirst(faults, (*run).repair)},
 	}
 }
@@ -198,21 +224,39 @@ func (r *run) prepareFault(args []string) *plan {
 	if len(f.nodes) == 0 {
 		return nil
 	}
+	return planOf(func() { r.addFault(f) }, f.nodes...)
+}
+
+func (r *run) addFault(f *fault) {
+	mustKeepSessions := r.promises.givesUpWithoutMovingSessions(f)
+	r.faults = append(r.faults, f)
+	r.inject(f)
+	r.promises.faultAdded(f)
+	r.timeFailover()
+	if mustKeepSessions {
+		r.stallRequests(f.nodes[0])
+	}
+	if f.provides&(reachClients|reachBackends) != 0 {
+		r.cutDownloads(f.nodes...)
+	}
+	if f.provides != resolveNames {
+		excuseUploads(r.uploads, "a link or a node has a fault")
+	}
+}
+
+func (r *run) prepareOutage(args []string) *plan {
+	f := &fault{dependency: dependencies()["network"], name: "network", mode: args[1], nodes: r.resolve(args[2])}
+	if len(f.nodes) == 0 || r.mixesCheckWithOutage(f) {
+		return nil
+	}
 	return planOf(func() {
-		mustKeepSessions := r.promises.givesUpWithoutMovingSessions(f)
-		r.faults = append(r.faults, f)
-		r.inject(f)
-		r.promises.faultAdded(f)
-		r.timeFailover()
-		if mustKeepSessions {
-			r.stallRequests(f.nodes[0])
+		f.endsAt = time.Now().Add(r.duration(args[0]))
+		r.addFault(f)
+		for _, repair := range f.repairs { // on time, also during a round of requests
+			time.AfterFunc(time.Until(f.endsAt), repair)
 		}
-		if f.provides&(reachClients|reachBackends) != 0 {
-			r.cutDownloads(f.nodes...)
-		}
-		if f.provides != resolveNames {
-			excuseUploads(r.uploads, "a link or a node has a fault")
-		}
+		r.observeFor(time.Until(f.endsAt))
+		r.repair(f)
 	}, f.nodes...)
 }
 
@@ -234,7 +278,7 @@ func (r *run) inject(f *fault) {
 
 func (f *fault) applyMode(calls simhost.Fault) simhost.Fault {
 	switch {
-	case f.mode == "refusing" || calls.Calls == simhost.Accept:
+	case f.mode == "refusing" || calls.Calls == simhost.Accept || calls.Calls == simhost.Listen:
 		calls.Err = f.err
 	case f.mode == "slow":
 		calls.Delay = f.delay
@@ -281,6 +325,7 @@ func (r *run) flap() {
 		case f.repairs == nil && age >= flapUpTime:
 			r.inject(f)
 			r.promises.allowFailover()
+			r.promises.allowForSecondHolder()
 			r.logf("  flap: down on %v", f.nodes)
 		}
 	}

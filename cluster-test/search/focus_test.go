@@ -12,21 +12,21 @@ type focus struct {
 	settings     map[string]choices // in place of settingValues
 	operations   choices
 	dependencies choices
-	plots        choices // half of the histories follow one
+	plots        choices // half of the histories follow one, or all if there are no operations
 }
 
 func words(text string) choices { return strings.Fields(text) }
 
 const clusterLinks = "peers peers peers network raft-port one-peer udp"
 
-func focuses() []focus { return append(mainFocuses(), otherFocuses()...) }
+func focuses() []focus { return slices.Concat(mainFocuses(), otherFocuses(), rareStateFocuses()) }
 
 // mainFocuses are listed as often as they should be drawn.
 func mainFocuses() []focus {
 	addresses := focus{
 		settings:     map[string]choices{"entry": words("arp cloud"), "nodes": words("2 2 3 3 3 3 4 5")},
-		operations:   words("break break break stop stop stop restart drain drain replace"),
-		dependencies: words("peers peers peers peers peers network clients inner-network one-peer hook"),
+		operations:   words("break break break outage stop stop stop restart drain drain replace"),
+		dependencies: words("peers peers peers peers segment segment network network clients inner-network one-peer hook"),
 		plots:        failoverPlots(),
 	}
 	sessions := focus{
@@ -49,6 +49,7 @@ func mainFocuses() []focus {
 	nameServers := discovery
 	nameServers.plots = choices{
 		"mislead; wait 20s; restart * same; wait 20s",
+		"restart * standby|newest; mislead * leader; restart * others; wait 50s; inspect", // the other votes are pending
 		"mislead; wait 1s|20s; restart|stop|reload|transfer|grow|add-backend|drain; wait 20s",
 		"break dns erring|erring|dead|refusing all; wait 20s|70s; restart|reload|grow; wait 20s",
 		"break dns erring|dead|refusing holder|leader|standbys; wait 5s; add-backend|move-backend|retire-backend; wait 50s",
@@ -134,7 +135,7 @@ func otherFocuses() []focus {
 		{ // rollouts
 			settings:     map[string]choices{"config": words("shared")},
 			operations:   words("apply apply apply break stop restart grow"),
-			dependencies: words(clusterLinks + " disk"),
+			dependencies: words(clusterLinks + " disk port"),
 			plots:        plotsAround("apply"),
 		},
 		{ // slots and purges
@@ -153,6 +154,53 @@ func otherFocuses() []focus {
 			},
 		},
 		{},
+	}
+}
+
+// rareStateFocuses have only plots. They lead to code that few other histories run, as "make simulate COVER=1" shows.
+func rareStateFocuses() []focus {
+	recoveries := focus{settings: map[string]choices{"nodes": words("3 3 3 4 5")}, plots: recoveryPlots()}
+	return []focus{
+		recoveries,
+		recoveries,
+		{ // two holders
+			settings: map[string]choices{"entry": words("arp"), "nodes": words("2 3 3 4")},
+			plots: choices{
+				"break segment dead|no-input|no-output holder|standby; wait 20s; inspect; repair; wait 20s",
+				"break segment dead holder|half; wait 20s; break backends|disk|local-check * same|others; wait 20s; repair; wait 20s",
+				"break segment dead holder; wait 20s; restart|drain; wait 5s|20s; repair; wait 20s",
+			},
+		},
+		{ // versions that a node misses or cannot load
+			settings: map[string]choices{"config": words("shared"), "nodes": words("2 3 3 3 4")},
+			plots: choices{
+				"apply watched; break port * standby|holder; restart * same; wait 5s|20s; rollback; inspect; repair; wait 20s",
+				"apply broken; break port * standby|leader; stop * same; apply now; start; wait 20s; inspect; repair; wait 20s",
+				"break port * standby|leader; restart * same; wait 5s; apply watched; wait 20s; apply broken; repair; wait 20s",
+				"apply broken; apply watched; rollback; break disk|raft-port * standby; wait 20s; apply * same; inspect",
+			},
+		},
+		{ // members that come and go
+			settings: map[string]choices{"nodes": words("2 3 3 4 5"), "cache": words("on")},
+			plots: choices{
+				"transfer; replace * leader; purge; wait 20s; remove; inspect; grow; transfer; wait 20s",
+				"replace kill|power-off; wait 50s; purge; return; wait 20s; replace; remove; transfer; inspect",
+			},
+		},
+		{ // deployments that fail
+			settings: map[string]choices{"sticky": words("cookie learn"), "checks": words("on"), "canary": words("off")},
+			plots: choices{
+				"roll; fail-backend; roll; inspect; restore-servers; repair-backend; wait 20s",
+				"close-server; restart * leader; restore-servers; roll; wait 70s; inspect; restart-server",
+			},
+		},
+		{ // commands that are rarely drawn
+			settings: map[string]choices{"sticky": words("cookie"), "discovery": words("srv")},
+			plots: choices{
+				"rotate-gossip-key; add-server; set-key; rotate-sticky-key; move-backend; remove-server; delete-key; reload; inspect",
+				"stop * standby; rotate-gossip-key; rotate-sticky-key; add-backend; start; wait 20s; transfer; restart-each; inspect",
+			},
+		},
 	}
 }
 

@@ -48,7 +48,7 @@ func operations() map[string]operation {
 	for _, subject := range []map[string]operation{
 		faultOperations(), machineOperations(), commandOperations(), drainOperations(), changeOperations(), configOperations(),
 		backendOperations(), discoveryOperations(), deploymentOperations(), releaseOperations(), userOperations(), purgeOperations(),
-		witnessOperations(), blipOperations(),
+		witnessOperations(), blipOperations(), damageOperations(),
 	} {
 		maps.Copy(all, subject)
 	}

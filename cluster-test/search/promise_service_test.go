@@ -107,6 +107,14 @@ func (p *promises) hookLimit() time.Duration {
 	return hookTime + time.Duration(len(filter(p.r.running(), lacksHook)))*hookTimeout
 }
 
+// allowForSecondHolder allows for the loss of a holder that the other one knows nothing of.
+func (p *promises) allowForSecondHolder() {
+	hasTwoHolders := func(address string) bool { return len(p.r.nodesAt(address)) > 1 }
+	if p.r.isSegmentSplit() && slices.ContainsFunc(p.r.addresses, hasTwoHolders) {
+		p.allowFailures(p.failoverLimit() + announceTime)
+	}
+}
+
 func (p *promises) allowFailures(limit time.Duration) {
 	if end := time.Now().Add(limit); end.After(p.servedFrom) {
 		p.servedFrom = end

@@ -15,6 +15,7 @@ const (
 	detectionTime   = 8 * time.Second  // several nodes have failed at once
 	giveUpTime      = 10 * time.Second // a node runs, but cannot serve
 	hookTimeout     = 30 * time.Second
+	announceTime    = 30 * time.Second // a holder repeats its gratuitous ARP
 	voterSettleTime = 45 * time.Second // votes have moved to the working nodes
 	reportTime      = 10 * time.Second // the status shows an outage
 	healingTime     = 90 * time.Second // it is healthy again
@@ -64,6 +65,7 @@ const (
 // clientsServed:
 //   - A node gives up its traffic only for the faults that it can detect. Except for a virtual IP, it must reach its successor.
 //   - A node detects that clients cannot reach it only by the link, the gateway or the route of a virtual IP. A firewall moves nothing.
+//   - If one of two holders fails while they do not get each other's frames, clients find the other by its next announcement.
 //   - A node that restarts and still cannot serve finds that out only when it gets clients, so the time limit applies once more.
 //   - A node whose local check fails leaves its traffic even to one that misses an upstream.
 //   - A drained node takes no traffic, even if all others fail. A cloud address moves only with a majority.
@@ -176,6 +178,7 @@ func (p *promises) nodesChanged(failed ...*node) {
 		p.excuseUsers(ownersLost)
 	}
 	p.noteChange()
+	p.allowForSecondHolder()
 }
 
 // nodesChangedAsPlanned is nodesChanged for a step that by itself lets no request fail.
