@@ -1,14 +1,20 @@
 package guides
 
 import (
+	"context"
 	"fmt"
+	"io"
+	"net"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
@@ -61,13 +67,16 @@ func TestProductionFromKeepalived(t *testing.T) {
 	const page = "docs/guides/migrating-from-keepalived.md"
 	f := startKeepalivedPair(t, "nginx", "use_vmac", "cat >/etc/nginx/sites-enabled/default <<'EOF'"+pairNginxSite+"EOF")
 	users := startUsers(t, f.client, "/", "/hash", "/consistent")
+	checkWaitingClient := f.startWaitingClient()
 
 	f.RunSection(page, "## Move to weir")
+	checkWaitingClient()
 	f.checkPairRuns("weir")
 	users.checkNoFailures()
 	users.checkNoLogouts()
 
 	f.RunSection(page, "## Go back to keepalived")
+	checkWaitingClient()
 	users.awaitRequests(electionRequests)
 	f.checkPairRuns("keepalived nginx")
 	users.checkNoFailures()
@@ -111,13 +120,16 @@ func TestProductionFromHAProxy(t *testing.T) {
 	f.Adapt = func(_, text string) string { return removePrefix.Replace(text) }
 	users := startUsers(t, f.client, "/", "/prefix", "/source", "/table")
 	f.Machines["lb1"].Run("systemctl reload haproxy") // this empties the stick table, as the handover does for its last requests
+	checkWaitingClient := f.startWaitingClient()
 
 	f.RunSection(page, "## Move to weir")
+	checkWaitingClient()
 	f.checkPairRuns("weir")
 	users.checkNoFailures()
 	users.checkNoLogouts()
 
 	f.RunSection(page, "## Go back to HAProxy")
+	checkWaitingClient()
 	users.awaitRequests(electionRequests)
 	f.checkPairRuns("keepalived haproxy")
 	users.checkNoFailures()
@@ -131,15 +143,15 @@ func startKeepalivedPair(t *testing.T, proxy, instanceLines, configure string) *
 		program.Require(t, name)
 	}
 	deb := harness.DebianPackage(t)
-	net := network.New(t, "192.168.33.0/24")
-	startSessionBackends(t, net)
+	lan := network.New(t, "192.168.33.0/24")
+	startSessionBackends(t, lan)
 	f := newDocRunner(t, "lb2", "lb1") // the first one creates the join token
-	f.client = net.Host("gateway", "192.168.33.1")
+	f.client = lan.Host("gateway", "192.168.33.1")
 	if out, err := f.client.Command("ip", "route", "add", "local", userNetwork, "dev", "lo").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for i, state := range []string{"MASTER", "BACKUP"} {
-		m := net.Machine(fmt.Sprint("lb", i+1), fmt.Sprint("192.168.33.", 21+i), filepath.Dir(deb))
+		m := lan.Machine(fmt.Sprint("lb", i+1), fmt.Sprint("192.168.33.", 21+i), filepath.Dir(deb))
 		f.Machines[m.Name] = m
 		m.Run("rm /etc/init.d/keepalived /etc/init.d/" + proxy) // for these, systemctl enable would reload systemd repeatedly
 		m.Run(configure)
@@ -170,4 +182,45 @@ func (f *docRunner) checkPairRuns(services string) {
 	if holders != 1 {
 		f.T.Errorf("%d machines have the address", holders)
 	}
+}
+
+// startWaitingClient starts a client that sends nothing after its request, and connects again when it learns that its connection has
+// ended. The result checks that a machine has its current connection.
+func (f *docRunner) startWaitingClient() (check func()) {
+	ctx := f.T.Context()
+	var local atomic.Value
+	local.Store("192.168.33.1:1") // until it has connected
+	wait := func() {
+		conn, err := f.client.Dial(ctx, "tcp", pairAddress+":80")
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		defer context.AfterFunc(ctx, func() { conn.Close() })()
+		local.Store(conn.LocalAddr().String())
+		_ = conn.(*net.TCPConn).SetKeepAlive(false) // a probe would get a reset from the next holder
+		fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n", eventsPath)
+		_, _ = io.Copy(io.Discard, conn) // any end will do
+	}
+	done := make(chan struct{})
+	f.T.Cleanup(func() { <-done })
+	go func() {
+		defer close(done)
+		for tick.Sleep(ctx, 100*time.Millisecond) {
+			wait()
+		}
+	}()
+	check = func() {
+		f.T.Helper()
+		for end := time.Now().Add(harness.Timeout); time.Now().Before(end); <-time.After(200 * time.Millisecond) {
+			for _, m := range f.Machines {
+				if m.Run(fmt.Sprint("ss -Htn state established dst ", local.Load())) != "" {
+					return
+				}
+			}
+		}
+		f.T.Errorf("the client at %s waits on a connection that no machine has", local.Load())
+	}
+	check()
+	return check
 }

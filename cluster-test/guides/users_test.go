@@ -20,6 +20,8 @@ const (
 	// backendDelay is how long a request takes. Users do not pause, so each has a request in flight at every step.
 	backendDelay = 100 * time.Millisecond
 	usersPerPath = 6
+	// eventsPath has a response that never ends and has no data, like a quiet WebSocket.
+	eventsPath = "/events"
 	// requestsPerConnection limits a kept connection to five seconds. A node that stops would serve it for half a minute.
 	requestsPerConnection = 50
 )
@@ -34,6 +36,11 @@ func startSessionBackends(t *testing.T, n *network.Network) {
 			t.Fatal(err)
 		}
 		server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == eventsPath {
+				_ = http.NewResponseController(w).Flush() // a failure ends the context
+				<-r.Context().Done()
+				return
+			}
 			<-time.After(backendDelay)
 			session, err := r.Cookie("JSESSIONID")
 			isLoggedIn := err == nil && session.Value == host.Name
