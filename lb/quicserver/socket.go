@@ -231,15 +231,15 @@ func (k *socket) sendSegments(b, oob []byte, to netip.AddrPort, useGSO bool) err
 	}
 	size, oob := cutGSOSegmentSize(oob)
 	for datagram := range slices.Chunk(b, cmp.Or(size, maxPacketSize)) {
-		if err := k.send(datagram, oob, to); err != nil {
+		if err := k.send(datagram, oob, to); err != nil && !errors.Is(err, unix.EINVAL) { // that is IPv6's error for a missing address
 			return err
 		}
 	}
 	return nil
 }
 
-// send calls sendmsg. If local buffers are full it drops the packet and returns nil, because an error would close the
-// QUIC connection.
+// send calls sendmsg. If local buffers are full, or the link, the route or the local address is missing, it drops the packet and returns
+// nil, because an error would close the QUIC connection.
 func (k *socket) send(b, oob []byte, to netip.AddrPort) error {
 	var name sockaddr
 	name.set(to, k.addr.Addr().Is4())
@@ -260,6 +260,8 @@ func (k *socket) send(b, oob []byte, to netip.AddrPort) error {
 			// Wait for buffer space; the next sendmsg reports any error.
 			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(k.fd), Events: unix.POLLOUT}}, sendBufferWaitMillis)
 		case errno == 0, errno == unix.EAGAIN, errno == unix.ENOBUFS, errno == unix.EPERM: // EPERM means that a firewall dropped the packet
+			return nil
+		case errno == unix.ENETUNREACH, errno == unix.ENETDOWN, errno == unix.EHOSTUNREACH, errno == unix.EADDRNOTAVAIL:
 			return nil
 		default:
 			return os.NewSyscallError("sendmsg", errno)
