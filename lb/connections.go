@@ -25,6 +25,24 @@ func (b *Balancer) CloseClients(matches func(Client) bool) {
 	b.httpServer.Clients().CloseFlows(matches)
 }
 
+// SetLeftAddrs asks the clients of local addresses to disconnect after their requests. It replaces the previous list.
+func (b *Balancer) SetLeftAddrs(addrs []netip.Addr) { b.httpServer.Clients().SetLeftAddrs(addrs) }
+
+// ProbeAcks is client.ConnSet.ProbeAcks.
+func (b *Balancer) ProbeAcks(matches func(Client) bool) []client.AckProbe {
+	return b.httpServer.Clients().ProbeAcks(matches)
+}
+
+// RecordHandshakes selects the local addresses for Handshakes.
+func (b *Balancer) RecordHandshakes(addrs []netip.Addr) {
+	b.httpServer.Clients().RecordHandshakes(addrs)
+}
+
+// Handshakes returns the last TCP handshakes that clients have completed with a local address, the oldest first.
+func (b *Balancer) Handshakes(addr netip.Addr) []client.Handshake {
+	return b.httpServer.Clients().Handshakes(addr)
+}
+
 // UDPSessions returns the UDP sessions of stream servers.
 func (b *Balancer) UDPSessions() (list []Client) {
 	for _, server := range b.sockets.DatagramServers() {

@@ -12,14 +12,37 @@ type Flow struct {
 	Remote netip.AddrPort // zero for QUIC, whose client may change it
 	Start  time.Time      // zero for a UDP session
 	IsUDP  bool           // also for QUIC
+	// Work identifies the request, tunnel or session of a TCP connection. It changes whenever the connection has been idle.
+	Work Work
 }
+
+// Work is a period in which a connection is busy.
+type Work int32
+
+// The special values of Work.
+const (
+	NoWork    Work = 0
+	FirstWork Work = 1 // the connection has not been idle since it had a response
+)
 
 func (c *Conn) flow() Flow {
 	f := Flow{Local: c.Local, Start: c.Start, IsUDP: c.IsQUIC()}
 	if !f.IsUDP {
 		f.Remote = c.Remote
+		f.Work = c.work()
 	}
 	return f
+}
+
+func (c *Conn) work() Work {
+	stamp := idleStamp(c.idleSinceStamp.Load())
+	switch {
+	case stamp&idleStampValid != 0 && c.state.Load() != stateBusy:
+		return NoWork
+	case stamp == 0 || stamp&idleStampNoResponseYet != 0:
+		return FirstWork
+	}
+	return Work(stamp | idleStampValid | idleStampNoResponseYet)
 }
 
 // CloseFlows immediately shuts down the connections that match.
@@ -39,26 +62,37 @@ const flowsPerLock = 256
 // Flows returns the connections. One that begins or ends meanwhile may be missing.
 func (s *ConnSet) Flows() iter.Seq[Flow] {
 	return func(yield func(Flow) bool) {
-		batch := make([]Flow, 0, flowsPerLock)
-		yieldBatch := func() (proceed bool) {
-			s.mu.Unlock()
-			defer s.mu.Lock()
-			for _, f := range batch {
-				if !yield(f) {
-					return false
-				}
-			}
-			batch = batch[:0]
-			return true
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for c := range s.conns {
-			batch = append(batch, c.flow())
-			if len(batch) == flowsPerLock && !yieldBatch() {
+		for _, f := range s.connsWithFlows {
+			if !yield(f) {
 				return
 			}
 		}
-		yieldBatch()
 	}
+}
+
+func (s *ConnSet) connsWithFlows(yield func(*Conn, Flow) bool) {
+	conns := make([]*Conn, 0, flowsPerLock)
+	flows := make([]Flow, 0, flowsPerLock)
+	yieldBatch := func() (proceed bool) {
+		s.mu.Unlock()
+		defer s.mu.Lock()
+		for i, c := range conns {
+			if !yield(c, flows[i]) {
+				return false
+			}
+		}
+		conns = conns[:0]
+		flows = flows[:0]
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		conns = append(conns, c)
+		flows = append(flows, c.flow())
+		if len(conns) == flowsPerLock && !yieldBatch() {
+			return
+		}
+	}
+	yieldBatch()
 }

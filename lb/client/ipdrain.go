@@ -31,9 +31,19 @@ func (d *ipDrain) covers(c *Conn) bool {
 }
 
 // IsDraining reports whether the connection should close after the next response, because its ConnSet is draining or
-// its local address is about to move to another machine.
+// its local address moves to another machine.
 func (c *Conn) IsDraining() bool {
-	return c.set.draining.Load() || c.set.ipDrain.Load().covers(c)
+	return c.set.draining.Load() || c.set.ipDrain.Load().covers(c) || c.set.leftAddrs.Load().covers(c)
+}
+
+// SetLeftAddrs is SetDraining for the clients of some local addresses, which other machines now serve. It replaces the previous list.
+func (s *ConnSet) SetLeftAddrs(addrs []netip.Addr) {
+	if len(addrs) == 0 {
+		s.leftAddrs.Store(nil)
+		return
+	}
+	s.leftAddrs.Store(&ipDrain{addrs: addrs})
+	s.WakeIdle()
 }
 
 // DrainIPs gracefully closes the connections to addresses that are about to leave this machine. It calls blockNew to

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ type ConnSet struct {
 	stopping            atomic.Bool             // Drain has been called
 	keepIdleOnDrain     atomic.Bool             // idle connections keep their full keepalive_timeout during a drain
 	ipDrain             atomic.Pointer[ipDrain] // the DrainIPs in progress, or nil
+	leftAddrs           atomic.Pointer[ipDrain] // see SetLeftAddrs
 	parkImmediately     atomic.Bool
 	hasShed             atomic.Bool // some connection has Conn.wasShed
 	numAccepted         atomic.Uint64
@@ -39,6 +41,7 @@ type ConnSet struct {
 	conns             map[*Conn]struct{}
 	quicConns         map[*Conn]*quicConn // for the QUIC connections in conns
 	relayPool         *wire.RelayPool     // nil until RelayPool is called
+	handshakes        map[netip.Addr]*handshakeLog
 	closed            bool
 	allConnsClosed    chan struct{} // closed when the last connection ends after Drain or Close
 	nextShed          int64         // Shed does not scan the connections before this time, from wire.Now
@@ -53,6 +56,7 @@ func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *ConnSet {
 		onAllClosed:    onClosed,
 		conns:          map[*Conn]struct{}{},
 		quicConns:      map[*Conn]*quicConn{},
+		handshakes:     map[netip.Addr]*handshakeLog{},
 		allConnsClosed: make(chan struct{}),
 	}
 }
@@ -90,6 +94,9 @@ func (s *ConnSet) Add(c *Conn) bool {
 		return false
 	}
 	s.conns[c] = struct{}{}
+	if len(s.handshakes) > 0 {
+		s.recordHandshake(c)
+	}
 	s.parkImmediately.Store(len(s.conns) >= minConnsToParkImmediately)
 	return true
 }

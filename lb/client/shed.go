@@ -24,7 +24,7 @@ const (
 )
 
 // idleStamp records when a connection became idle, in one atomic word. It is either a wrapping millisecond time with
-// flags in the two low bits, or idleStampMarkedForClose.
+// flags in the two low bits, or idleStampMarkedForClose. Without idleStampValid, the time only tells one busy period from the next.
 type idleStamp int32
 
 const (
@@ -61,7 +61,9 @@ func (c *Conn) SetIdleSince(now int64, answered bool) {
 
 // ClearIdleSince marks the connection as not idle, so that Shed does not close it. It is for a connection that has
 // active requests on other goroutines while it waits for input.
-func (c *Conn) ClearIdleSince() { c.idleSinceStamp.Store(0) }
+func (c *Conn) ClearIdleSince() {
+	c.idleSinceStamp.And(^int32(idleStampValid | idleStampMarkedForClose))
+}
 
 // MarkPartialRequest records that an incomplete request started arriving at since. Shed may then close the
 // connection to free its file descriptor, but wakeups meant for idle connections skip it.
