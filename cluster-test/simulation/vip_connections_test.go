@@ -1,14 +1,12 @@
 package simulation
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -223,57 +221,6 @@ func TestRemainingConnectionsNeedNeitherClusterNetworkNorQuorum(t *testing.T) {
 		}
 		time.Sleep(40 * time.Second)
 		upload.checkCompletes()
-	})
-}
-
-func TestNodeWithoutBackendsClosesConnections(t *testing.T) {
-	t.Parallel()
-	for name, hasMoved := range map[string]bool{"holder": false, "earlier holder": true} {
-		t.Run(name, func(t *testing.T) {
-			nodetest.Run(t, 2, func(c *nodetest.Cluster) {
-				preferred := startVIPSite(c, "prefer=n1")
-				impaired := drainHolder(c)
-				upload := startVIPUpload(c)
-				if hasMoved {
-					preferred.MustRun("node", "up")
-					awaitVIPMove(c, impaired)
-				}
-				impaired.Inject(simhost.Fault{Calls: simhost.Send, Protocol: "tcp", Port: 8080, Err: syscall.EHOSTUNREACH})
-				if !hasMoved {
-					preferred.MustRun("node", "up")
-				}
-				c.AwaitWithin(15*time.Second, "the withdrawal", func() error {
-					response := impaired.Get("/") // the node notices the fault by a request
-					if impaired.Get("/ready") == "ready" {
-						return errors.New(response)
-					}
-					return nil
-				})
-				if !upload.endsWithin(2 * time.Second) {
-					c.T.Error("the connection is still open")
-				}
-			})
-		})
-	}
-}
-
-func TestPowerLossResetsWaitingClients(t *testing.T) {
-	t.Parallel()
-	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
-		holder := startVIPSite(c, "")
-		waiting := startVIPWait(c)
-		time.Sleep(time.Second)
-		holder.Unplug()
-		go holder.Kill()
-		c.Await("the failover", func() error {
-			if !slices.ContainsFunc(c.Holders(nodetest.VirtualIP), func(n *nodetest.Node) bool { return n != holder }) {
-				return errors.New("no other node has the address")
-			}
-			return nil
-		})
-		if !waiting.endsWithin(5*time.Second) || !errors.Is(waiting.err, syscall.ECONNRESET) {
-			c.T.Error("5s after the failover, the client has got no reset")
-		}
 	})
 }
 

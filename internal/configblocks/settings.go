@@ -2,6 +2,7 @@
 package configblocks
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -56,6 +57,28 @@ func appendSettings(list []BlockSettings, locations []*config.Location, rewrite 
 		}
 	}
 	return list
+}
+
+// PortsWithBorrowedSource returns the ports of the servers that connect to upstream servers from the client's address, or from the one that
+// the client has connected to. The responses go to the node that holds the gateway or that address.
+func PortsWithBorrowedSource(cfg *config.Config) map[uint16]bool {
+	borrows := func(bind config.ProxyBind) bool {
+		return bind.Transparent || strings.Contains(bind.Address.Value, "server_addr")
+	}
+	hasBorrower := func(s BlockSettings) bool { return borrows(s.ProxySettings.Bind) || borrows(s.GRPCSettings.Bind) }
+	ports := map[uint16]bool{}
+	for _, h := range cfg.HTTPAndStreamBlocks() {
+		for _, s := range h.Servers {
+			blocks := appendSettings([]BlockSettings{{s.Settings, s.ProtocolSettings}}, s.Locations, s.Rewrite)
+			if !slices.ContainsFunc(blocks, hasBorrower) {
+				continue
+			}
+			for _, l := range s.Listens {
+				ports[cmp.Or(l.Addr.Port(), l.Port)] = true
+			}
+		}
+	}
+	return ports
 }
 
 // SourceAddrs returns the constant addresses of proxy_bind and its relatives.

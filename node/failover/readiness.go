@@ -61,8 +61,21 @@ func (s *Service) rejoinDeadline() time.Time {
 func (s *Service) SetDrained(on bool) {
 	s.steering.SetDrained(on)
 	s.readiness.Update(func(f *readiness.Facts) { f.Drained = on })
-	s.balancer.SetDraining(on)
+	s.dismissIdleClients()
 	notify(s.reachChanged)
+}
+
+// dismissIdleClients makes clients connect again after their requests while this node is drained, or leaves its traffic to better ones.
+func (s *Service) dismissIdleClients() {
+	s.dismissalMu.Lock()
+	defer s.dismissalMu.Unlock()
+	facts := s.readiness.Facts()
+	dismisses := facts.Drained || s.readiness.Decision().Withdrawn
+	if dismisses == s.dismisses || (facts.Stopping && !dismisses) {
+		return
+	}
+	s.dismisses = dismisses
+	s.balancer.SetDraining(dismisses)
 }
 
 // AnnounceShutdown reports that the node is shutting down, and waits briefly for gossip. s may be nil.
@@ -91,6 +104,7 @@ func (s *Service) followCluster(ctx context.Context) {
 		case <-s.factsChanged:
 		}
 		s.Refresh()
+		s.dismissIdleClients()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -62,6 +63,9 @@ type Service struct {
 	factsMu      task.SlowMutex // keeps older facts from replacing newer ones
 	factsChanged chan struct{}  // wakes followCluster
 	partedAt     time.Time      // when the partner was last alive only through the witness; guarded by factsMu
+
+	dismissalMu sync.Mutex
+	dismisses   bool // see dismissIdleClients
 
 	reach        *reach.Tracker
 	reachChanged chan struct{} // wakes monitorService: this node has entered service, or another has changed its state or its probe results

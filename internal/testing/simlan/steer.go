@@ -66,15 +66,25 @@ func (n *NIC) nextHop(s Segment, at stage) (netip.Addr, stage) {
 	first := cmp.Or(lowestAbove(group.Search, netip.Addr{}), own)
 	next := lowestAbove(group.Search, own)
 	isSYN := !s.Owner.IsValid()
+	isPrompted := time.Since(t.promptedAt[s.Flow]) < promptedMemory
+	var awaitedPeer netip.Addr
+	for peer, connections := range t.awaited {
+		isPrompted = isPrompted || slices.Contains(connections.Idle, s.Flow)
+		if slices.Contains(connections.Long, s.Flow) {
+			awaitedPeer = peer
+		}
+	}
 	switch {
-	case at == stageFromClient && !isSYN && time.Since(t.promptedAt[s.Flow]) < promptedMemory:
-		return first, stagePrompted
 	case at == stageFromClient && server != own:
 		return server, stageDirected
 	case isSYN:
 		return own, at
-	case at == stagePrompted:
+	case awaitedPeer.IsValid():
+		return awaitedPeer, stageFinal
+	case at == stagePrompted || (isPrompted && at == stageSearching):
 		return cmp.Or(next, own), stagePrompted
+	case isPrompted:
+		return first, stagePrompted
 	case at == stageSearching && next.IsValid():
 		return next, stageSearching
 	case at == stageSearching:

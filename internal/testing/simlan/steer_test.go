@@ -78,7 +78,7 @@ func TestProbeNeedsPlanOfPeerAndBothDirections(t *testing.T) {
 			t.Helper()
 			time.Sleep(netif.ProbeMemory)
 			_, _ = s.Probe(vip) // the next call has the answers
-			if got, err := s.Probe(vip); err != nil || !slices.Equal(got, want) {
+			if got, err := s.Probe(vip); err != nil || !slices.Equal(got.Returned, want) {
 				t.Errorf("%s, got %v and the error %v, want %v", when, got, err, want)
 			}
 		}

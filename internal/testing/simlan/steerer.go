@@ -34,6 +34,7 @@ type table struct {
 	hiddenUntil time.Time                // from ARP
 	answeredAt  map[netip.Addr]time.Time // by peer
 	promptedAt  map[netif.Flow]time.Time
+	awaited     map[netip.Addr]netif.AwaitedConnections // by peer
 }
 
 // liveTable returns nil unless addr has a plan whose lease has not expired. The caller holds n.mu.
@@ -80,6 +81,7 @@ func (s *steerer) Apply(plan netif.SteeringPlan) error {
 		t := s.nic.tables[plan.Addr]
 		if t == nil || !s.applied[plan.Addr] {
 			t = &table{answeredAt: map[netip.Addr]time.Time{}, promptedAt: map[netif.Flow]time.Time{}}
+			t.awaited = map[netip.Addr]netif.AwaitedConnections{}
 			s.nic.tables[plan.Addr] = t
 		}
 		s.applied[plan.Addr] = true
@@ -87,6 +89,7 @@ func (s *steerer) Apply(plan netif.SteeringPlan) error {
 		t.expires = time.Now().Add(plan.Lease)
 		t.hiddenUntil = time.Time{}
 		maps.DeleteFunc(t.answeredAt, func(peer netip.Addr, _ time.Time) bool { return !t.hasPeer(peer) })
+		maps.DeleteFunc(t.awaited, func(peer netip.Addr, _ netif.AwaitedConnections) bool { return !t.hasPeer(peer) })
 		delete(s.nic.lo, plan.Addr)
 		if plan.OnLoopback {
 			s.nic.lo[plan.Addr] = t.expires
@@ -118,25 +121,41 @@ func (s *steerer) SetSessions(addr netip.Addr, _ []netif.Flow) error {
 	return s.withTable(addr, func(*table) {})
 }
 
+func (s *steerer) Await(addr netip.Addr, connections netif.AwaitedConnections) error {
+	return s.withTable(addr, func(t *table) { t.awaited[connections.Peer] = connections })
+}
+
+// CountBytes counts nothing, because the LAN loses no packet for its size.
+func (s *steerer) CountBytes(netip.Addr) (netif.ByteCounts, error) { return netif.ByteCounts{}, nil }
+
+// HalfOpen finds none, because a handshake is one step.
+func (s *steerer) HalfOpen(netip.Addr, []uint16) ([]netif.Flow, error) { return nil, nil }
+
 // Probe does not report the answers to its own probes, because on a real network they arrive after it has returned.
-func (s *steerer) Probe(addr netip.Addr) (answered []netip.Addr, err error) {
+func (s *steerer) Probe(addr netip.Addr) (answers netif.ProbeAnswers, err error) {
 	var peers []netif.SteeringPeer
 	err = s.withTable(addr, func(t *table) {
 		peers = t.Peers
 		for _, p := range peers {
 			if time.Since(t.answeredAt[p.Addr]) < netif.ProbeMemory {
-				answered = append(answered, p.Addr)
+				answers.Returned = append(answers.Returned, p.Addr)
 			}
 		}
 	})
 	own := s.nic.own.Addr()
 	for _, p := range peers {
 		peer := s.nic.lan.nicOf(p.Addr)
-		if peer != nil && peer.MAC() == p.MAC && peer.returnsProbes(addr, own) && s.nic.lan.passesBothWays(own, p.Addr) {
+		if peer == nil || peer.MAC() != p.MAC || !s.nic.lan.passesBothWays(own, p.Addr) {
+			continue
+		}
+		if p.IsAwaited {
+			answers.Present = append(answers.Present, p.Addr)
+		}
+		if peer.returnsProbes(addr, own) {
 			err = s.withTable(addr, func(t *table) { t.answeredAt[p.Addr] = time.Now() })
 		}
 	}
-	return answered, err
+	return answers, err
 }
 
 func (s *steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {

@@ -69,8 +69,10 @@ func (t Table) nft() nft.Table {
 	return nft.Table{Family: unix.NFPROTO_ARP, Name: t.Name, Conn: t.Conn}
 }
 
-// outputHook is NF_ARP_OUT.
-const outputHook = 1
+// The hooks NF_ARP_IN and NF_ARP_OUT.
+const inputHook, outputHook = 0, 1
+
+const setHidden = "hidden"
 
 // The fields of an ARP packet on Ethernet (RFC 826).
 var (
@@ -79,9 +81,29 @@ var (
 	targetIP  = nft.NetworkField(24, net.IPv4len)
 )
 
+// Equal reports whether two layouts need the same table.
+func (l Layout) Equal(other Layout) bool {
+	return slices.Equal(l.Hidden, other.Hidden) && slices.Equal(l.Subnets, other.Subnets)
+}
+
+// Renew extends the lease that Write has set, without a transaction. If it returns false, the table must be written again.
+func (t Table) Renew(layout Layout, lease time.Duration) bool {
+	for _, a := range layout.Hidden {
+		const ethernet, request = 1, 1
+		noMAC := make([]byte, 6)
+		header := []byte{0, ethernet, unix.ETH_P_IP >> 8, 0, byte(len(noMAC)), net.IPv4len, 0, request}
+		err := t.Conn.Renew(unix.ETH_P_ARP, slices.Concat(header, noMAC, a.AsSlice(), noMAC, make([]byte, net.IPv4len)))
+		if err != nil || !t.nft().LastsFor(setHidden, a.AsSlice(), lease) {
+			return false
+		}
+	}
+	return true
+}
+
 // Write creates or updates the table, which does nothing once lease has passed:
 //
 //	set hidden    ADDRESS timeout LEASE
+//	chain input   meta priority RENEWAL arp saddr ip ADDRESS update @hidden drop
 //	chain output  arp saddr ip @hidden goto hide
 //	chain hide    arp operation reply drop
 //	              oifname LINK arp daddr ip SUBNET arp saddr ip set OWN accept
@@ -91,17 +113,27 @@ func (t Table) Write(layout Layout, revealed []netip.Addr, lease time.Duration) 
 	if slices.ContainsFunc(layout.Subnets, func(s Subnet) bool { return !s.isEthernet }) {
 		return errors.New("an interface uses ARP without Ethernet")
 	}
-	b := t.nft().Update()
-	b.AddSet(nft.Set{Name: "hidden", Key: nft.IPv4, Expires: true})
+	err := write(t.nft().Update(), layout, revealed, lease)
+	if errors.Is(err, unix.EEXIST) { // the nft program has created the set with other properties
+		err = write(t.nft().Recreate(), layout, revealed, lease)
+	}
+	return err
+}
+
+func write(b *nft.Batch, layout Layout, revealed []netip.Addr, lease time.Duration) error {
+	b.AddSet(nft.Set{Name: setHidden, Key: nft.IPv4, Expires: true})
 	b.AddChain("hide")
+	b.AddHook("input", inputHook, 0)
 	b.AddHook("output", outputHook, 0)
 	for _, a := range revealed {
-		b.RemoveElements("hidden", a.AsSlice())
+		b.RemoveElements(setHidden, a.AsSlice())
 	}
 	for _, a := range layout.Hidden {
-		b.RenewElements("hidden", lease, a.AsSlice())
+		b.RenewElements(setHidden, lease, a.AsSlice())
+		b.AddRule("input", nft.HasPriority(nft.RenewalPriority), senderIP.Is(a.AsSlice()...),
+			nft.Load(senderIP), nft.Remember(setHidden, lease), nft.Drop())
 	}
-	b.AddRule("output", nft.Load(senderIP), nft.IsIn("hidden"), nft.Goto("hide"))
+	b.AddRule("output", nft.Load(senderIP), nft.IsIn(setHidden), nft.Goto("hide"))
 	const reply = 2
 	b.AddRule("hide", operation.Is(0, reply), nft.Drop())
 

@@ -53,6 +53,7 @@ type Interface struct {
 	Name  string
 	Index int
 	MAC   string
+	MTU   int
 	Up    bool // the interface is up and has a carrier
 }
 

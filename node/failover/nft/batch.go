@@ -1,12 +1,14 @@
 // Package nft writes nftables rules through netlink, so that weir needs no nft program. It has only what weir's tables use.
 //
 // An operator's saved ruleset includes those tables, and must load at any time. A table therefore has no owner, does not need any
-// interface to exist, and uses only what "nft list" prints in a form that "nft -f" reads.
+// interface but lo to exist, and uses only what "nft list" prints in a form that "nft -f" reads.
 package nft
 
 import (
+	"encoding/binary"
 	"errors"
 	"slices"
+	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -48,7 +50,7 @@ func (t Table) Edit() *Batch { return &Batch{table: t} }
 
 // Delete deletes the table, if it exists. It asks first, because a failed transaction waits for an RCU grace period of the kernel.
 func (t Table) Delete() error {
-	if err := t.Conn.request(t.message(unix.NFT_MSG_GETTABLE, 0)); errors.Is(err, unix.ENOENT) {
+	if _, err := t.Conn.query(t.message(unix.NFT_MSG_GETTABLE, 0)); errors.Is(err, unix.ENOENT) {
 		return nil
 	}
 	b := t.Edit()
@@ -78,6 +80,24 @@ func (b *Batch) AddHook(name string, hook, priority int) {
 	b.add(unix.NFT_MSG_NEWCHAIN, text(unix.NFTA_CHAIN_NAME, name), text(unix.NFTA_CHAIN_TYPE, "filter"), at)
 }
 
+// AddIngressHook adds a chain of the netdev family that gets the packets of an interface. See AllowsAbsentInterface.
+func (b *Batch) AddIngressHook(name, iface string, priority int) {
+	at := nested(unix.NFTA_CHAIN_HOOK, number(unix.NFTA_HOOK_HOOKNUM, unix.NF_NETDEV_INGRESS), number(unix.NFTA_HOOK_PRIORITY, priority),
+		text(unix.NFTA_HOOK_DEV, iface))
+	b.add(unix.NFT_MSG_NEWCHAIN, text(unix.NFTA_CHAIN_NAME, name), text(unix.NFTA_CHAIN_TYPE, "filter"), at)
+}
+
+// AllowsAbsentInterface reports whether the kernel accepts a hook on an interface that does not exist, as it does since Linux 6.16. On
+// others, such a hook in a saved ruleset would keep the whole firewall from loading before the interface has been created.
+func (c *Conn) AllowsAbsentInterface() bool {
+	b := Table{Family: unix.NFPROTO_NETDEV, Name: "weir_check", Conn: c}.Update()
+	b.AddIngressHook("check", "weir-absent", 0)
+	return b.Check() == nil
+}
+
+// Append moves the changes of another table into the transaction.
+func (b *Batch) Append(other *Batch) { b.messages = append(b.messages, other.messages...) }
+
 // AddRule appends a rule to a chain.
 func (b *Batch) AddRule(chain string, steps ...Expr) {
 	b.add(unix.NFT_MSG_NEWRULE, text(unix.NFTA_RULE_CHAIN, chain), nested(unix.NFTA_RULE_EXPRESSIONS, slices.Concat(steps...)))
@@ -87,12 +107,13 @@ func (b *Batch) AddRule(chain string, steps ...Expr) {
 func (b *Batch) Commit() error {
 	begin := message(b.table.Family, unix.NFNL_MSG_BATCH_BEGIN, 0)
 	end := message(b.table.Family, unix.NFNL_MSG_BATCH_END, 0)
-	return b.table.Conn.request(slices.Concat(begin, b.messages, end))
+	return b.table.Conn.commit(slices.Concat(begin, b.messages, end))
 }
 
-// Check is like Commit, but the kernel then discards the transaction.
+// Check is like Commit, but the kernel then discards the transaction. It waits for the kernel's lock without a limit.
 func (b *Batch) Check() error {
-	return b.table.Conn.request(slices.Concat(message(b.table.Family, unix.NFNL_MSG_BATCH_BEGIN, 0), b.messages))
+	_, err := b.table.Conn.query(slices.Concat(message(b.table.Family, unix.NFNL_MSG_BATCH_BEGIN, 0), b.messages))
+	return err
 }
 
 func (t Table) message(kind, flags int, attrs ...[]byte) []byte {
@@ -115,6 +136,27 @@ func number(kind, n int) []byte { return attr(kind, nl.BEUint32Attr(uint32(n))) 
 
 func nested(kind int, attrs ...[]byte) []byte {
 	return attr(kind|unix.NLA_F_NESTED, slices.Concat(attrs...))
+}
+
+// FindAttr returns the value of a netlink attribute, or nil. Each further kind names an attribute within the previous one.
+func FindAttr(b []byte, kinds ...uint16) []byte {
+	for _, kind := range kinds {
+		attrs, _ := nl.ParseRouteAttr(b) // on error, there are none
+		i := slices.IndexFunc(attrs, func(a syscall.NetlinkRouteAttr) bool { return a.Attr.Type&^unix.NLA_F_NESTED == kind })
+		if i < 0 {
+			return nil
+		}
+		b = attrs[i].Value
+	}
+	return b
+}
+
+// uint64Of returns 0 unless value has eight bytes.
+func uint64Of(value []byte) uint64 {
+	if len(value) != 8 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(value)
 }
 
 func data(kind int, value []byte) []byte { return nested(kind, attr(unix.NFTA_DATA_VALUE, value)) }

@@ -67,6 +67,16 @@ func (f Field) Exceeds(value ...byte) Expr {
 	return slices.Concat(Load(f), compare(unix.NFT_CMP_GT, value))
 }
 
+// IsAtMost matches unless the field has a greater value.
+func (f Field) IsAtMost(value ...byte) Expr {
+	return slices.Concat(Load(f), compare(unix.NFT_CMP_LTE, value))
+}
+
+// IsNot matches if the field has another value.
+func (f Field) IsNot(value ...byte) Expr {
+	return slices.Concat(Load(f), compare(unix.NFT_CMP_NEQ, value))
+}
+
 // HasBits matches if the bits of the field that mask selects have a value.
 func (f Field) HasBits(mask, value []byte) Expr {
 	masked := expression("bitwise", number(unix.NFTA_BITWISE_SREG, register), number(unix.NFTA_BITWISE_DREG, register),
@@ -102,15 +112,49 @@ func MetaIs(key int, value ...byte) Expr {
 	return slices.Concat(expression("meta", number(unix.NFTA_META_DREG, register), number(unix.NFTA_META_KEY, key)), Equals(value))
 }
 
+func setMeta(key int) Expr {
+	return expression("meta", number(unix.NFTA_META_KEY, key), number(unix.NFTA_META_SREG, register))
+}
+
 // SetMark sets the mark of the packet.
 func SetMark(mark uint32) Expr {
-	set := expression("meta", number(unix.NFTA_META_KEY, unix.NFT_META_MARK), number(unix.NFTA_META_SREG, register))
-	return slices.Concat(immediate(binary.NativeEndian.AppendUint32(nil, mark)), set)
+	return slices.Concat(immediate(binary.NativeEndian.AppendUint32(nil, mark)), setMeta(unix.NFT_META_MARK))
+}
+
+// HasPriority matches if the packet has a priority.
+func HasPriority(priority uint32) Expr {
+	return MetaIs(unix.NFT_META_PRIORITY, binary.NativeEndian.AppendUint32(nil, priority)...)
+}
+
+// SetPriority sets the priority of the packet.
+func SetPriority(priority uint32) Expr {
+	return slices.Concat(immediate(binary.NativeEndian.AppendUint32(nil, priority)), setMeta(unix.NFT_META_PRIORITY))
+}
+
+// SetPriorityFrom sets the priority that a map has for the value of the register, and does not match if there is none.
+func SetPriorityFrom(name string) Expr {
+	lookup := expression("lookup", text(unix.NFTA_LOOKUP_SET, name), number(unix.NFTA_LOOKUP_SREG, register),
+		number(unix.NFTA_LOOKUP_DREG, register))
+	return slices.Concat(lookup, setMeta(unix.NFT_META_PRIORITY))
+}
+
+// IsLongerThan matches if the packet has more bytes, counting from its IP header.
+func IsLongerThan(length int) Expr {
+	load := expression("meta", number(unix.NFTA_META_DREG, register), number(unix.NFTA_META_KEY, unix.NFT_META_LEN))
+	toBigEndian := expression("byteorder", number(unix.NFTA_BYTEORDER_SREG, register), number(unix.NFTA_BYTEORDER_DREG, register),
+		number(unix.NFTA_BYTEORDER_OP, unix.NFT_BYTEORDER_HTON), number(unix.NFTA_BYTEORDER_LEN, 4), number(unix.NFTA_BYTEORDER_SIZE, 4))
+	return slices.Concat(load, toBigEndian, compare(unix.NFT_CMP_GT, binary.BigEndian.AppendUint32(nil, uint32(length))))
 }
 
 // IsIn matches if the value of the register is in a named set.
 func IsIn(set string) Expr {
 	return expression("lookup", text(unix.NFTA_LOOKUP_SET, set), number(unix.NFTA_LOOKUP_SREG, register))
+}
+
+// IsNotIn is the opposite of IsIn.
+func IsNotIn(set string) Expr {
+	return expression("lookup", text(unix.NFTA_LOOKUP_SET, set), number(unix.NFTA_LOOKUP_SREG, register),
+		number(unix.NFTA_LOOKUP_FLAGS, unix.NFT_LOOKUP_F_INV))
 }
 
 // Remember adds the value of the register to a dynamic set, or extends its life. It does not match if the set is full.
@@ -151,7 +195,20 @@ func TProxy(family uint8, port uint16) Expr {
 	return slices.Concat(immediate(binary.BigEndian.AppendUint16(nil, port)), lookup)
 }
 
-// Dup sends a copy of the packet to a neighbor. Before routing, the copy's TTL is decreased by one.
+// Forward sends the packet of a netdev chain to a neighbor, past the hooks of the IP family. It decreases the TTL, and clears the time stamp.
+//
+// The nft program would print a constant index as the name of the interface, which it cannot read while that does not exist. So the
+// index is the offset of a hash that has only one value. hashed may be any field of the packet.
+func Forward(family uint8, neighbor []byte, ifIndex int, hashed Field) Expr {
+	const addrRegister, nftaFwdSregAddr, nftaFwdNfproto = unix.NFT_REG_2, 2, 3
+	index := expression("hash", number(unix.NFTA_HASH_SREG, register), number(unix.NFTA_HASH_DREG, register),
+		number(unix.NFTA_HASH_LEN, hashed.len), number(unix.NFTA_HASH_MODULUS, 1), number(unix.NFTA_HASH_OFFSET, ifIndex))
+	addr := expression("immediate", number(unix.NFTA_IMMEDIATE_DREG, addrRegister), data(unix.NFTA_IMMEDIATE_DATA, neighbor))
+	forward := expression("fwd", number(unix.NFTA_FWD_SREG_DEV, register), number(nftaFwdSregAddr, addrRegister), number(nftaFwdNfproto, int(family)))
+	return slices.Concat(Load(hashed), index, addr, forward)
+}
+
+// Dup sends a copy of the packet to a neighbor, through the output hooks. Before routing, the copy's TTL is decreased by one.
 func Dup(neighbor []byte) Expr {
 	return slices.Concat(immediate(neighbor), expression("dup", number(unix.NFTA_DUP_SREG_ADDR, register)))
 }

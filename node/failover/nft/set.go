@@ -75,6 +75,19 @@ func (b *Batch) AddElements(set string, timeout time.Duration, keys ...[]byte) {
 	b.addElements(unix.NFT_MSG_NEWSETELEM, text(unix.NFTA_SET_ELEM_LIST_SET, set), elements(keys, expiry))
 }
 
+// AddPriorityMap adds a map from keys to priorities, unless it exists.
+func (b *Batch) AddPriorityMap(name string, key KeyType) {
+	const classID, dataByteOrderTag, hostByteOrder = 23, 1, 1 // only the nft program reads these
+	byteOrder := attr(unix.NFTA_SET_USERDATA, binary.NativeEndian.AppendUint32([]byte{dataByteOrderTag, 4}, hostByteOrder))
+	b.addSet(Set{Name: name, Key: key}, unix.NFT_SET_MAP, number(unix.NFTA_SET_DATA_TYPE, classID), number(unix.NFTA_SET_DATA_LEN, 4), byteOrder)
+}
+
+// AddPriorities adds keys with one priority to a map.
+func (b *Batch) AddPriorities(name string, priority uint32, keys ...[]byte) {
+	value := data(unix.NFTA_SET_ELEM_DATA, binary.NativeEndian.AppendUint32(nil, priority))
+	b.addElements(unix.NFT_MSG_NEWSETELEM, text(unix.NFTA_SET_ELEM_LIST_SET, name), elements(keys, value))
+}
+
 // RemoveElements removes keys from a set, whether or not it has them.
 func (b *Batch) RemoveElements(set string, keys ...[]byte) {
 	b.AddElements(set, 0, keys...) // deleting an element that does not exist is an error
@@ -118,12 +131,24 @@ func milliseconds(kind int, d time.Duration) []byte {
 
 // Contains reports whether a set has an element.
 func (t Table) Contains(set string, key []byte) (bool, error) {
-	list := nested(unix.NFTA_SET_ELEM_LIST_ELEMENTS, element(key, nil))
-	err := t.Conn.request(t.message(unix.NFT_MSG_GETSETELEM, 0, text(unix.NFTA_SET_ELEM_LIST_SET, set), list))
+	_, err := t.getElement(set, key)
 	if errors.Is(err, unix.ENOENT) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// LastsFor reports whether a set has an element that expires in about a time, or later.
+func (t Table) LastsFor(set string, key []byte, d time.Duration) bool {
+	const slack = time.Second
+	attrs, _ := t.getElement(set, key) // on error, nothing is left
+	left := uint64Of(FindAttr(attrs, unix.NFTA_SET_ELEM_LIST_ELEMENTS, unix.NFTA_LIST_ELEM, unix.NFTA_SET_ELEM_EXPIRATION))
+	return left > 0 && time.Duration(left)*time.Millisecond >= d-slack
+}
+
+func (t Table) getElement(set string, key []byte) ([]byte, error) {
+	list := nested(unix.NFTA_SET_ELEM_LIST_ELEMENTS, element(key, nil))
+	return t.Conn.query(t.message(unix.NFT_MSG_GETSETELEM, 0, text(unix.NFTA_SET_ELEM_LIST_SET, set), list))
 }
 
 // The kernel numbers the sets that belong to one rule. A transaction refers to them by their ID.

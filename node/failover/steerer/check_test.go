@@ -88,7 +88,7 @@ func TestPlansAreCheckedAgainstConfigurationAndSubnet(t *testing.T) {
 
 func TestPromptsAreCheckedAgainstPlan(t *testing.T) {
 	t.Parallel()
-	a := &address{SteeringPlan: validPlan()}
+	a := &address{tableSpec: tableSpec{SteeringPlan: validPlan()}}
 	for client, isValid := range map[string]bool{
 		"192.0.2.1:1000": true, "224.0.0.1:1000": false, "255.255.255.255:1000": false, "127.0.0.1:1000": false, "[2001:db8::1]:1000": false,
 	} {

@@ -2,10 +2,12 @@ package steerer
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/failover/netif"
 	"github.com/weir-lb/weir/node/failover/nft"
 )
@@ -20,14 +22,25 @@ func (s *Steerer) loadModules() {
 	eachTranslation(func(_, _ tuple) {})
 	for _, addr := range s.limits.onePerFamily() {
 		peer := addr.Next()
-		a := &address{SteeringPlan: netif.SteeringPlan{Addr: addr, Peers: []netif.SteeringPeer{{Addr: peer}}}}
-		a.link.Addr = addr
-		a.Groups = []netif.PortGroup{{Ports: []uint16{discardPort}, Servers: []netip.Addr{addr, peer}, Search: []netip.Addr{peer}}}
+		spec := tableSpec{numbers: map[netip.Addr]uint16{peer: firstPeerNumber}}
+		spec.SteeringPlan = netif.SteeringPlan{Addr: addr, Lease: time.Second, Peers: []netif.SteeringPeer{{Addr: peer}}}
+		spec.link.Addr = addr
+		spec.Groups = []netif.PortGroup{{Ports: []uint16{discardPort}, Servers: []netip.Addr{addr, peer}, Search: []netip.Addr{peer}}}
 		b := nft.Table{Family: familyOf(addr).number, Name: "weir_check", Conn: &conn}.Update()
-		addRules(b, a, time.Second)
-		_ = b.Check()
+		spec.addTables(b, nft.Table{Family: unix.NFPROTO_NETDEV, Name: "weir_check", Conn: &conn}.Update())
+		if b.Check() != nil {
+			s.lacksModules.Store(true)
+		}
 		_, _ = findSockets(addr, nil, 1<<unix.BPF_TCP_LISTEN)
 	}
+	if s.limits.distributes() {
+		s.allowsShortcut.Store(conn.AllowsAbsentInterface())
+	}
+}
+
+func (l *Limits) distributes() bool {
+	hasParameter := slices.ContainsFunc(l.VirtualIPs, func(v config.VirtualIP) bool { return v.Distribute })
+	return hasParameter || (l.BGP != nil && len(l.BGP.Distributed) > 0)
 }
 
 // onePerFamily returns an IPv4 and an IPv6 address, as far as the limits allow any.

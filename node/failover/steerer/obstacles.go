@@ -10,6 +10,8 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-lb/weir/node/failover/nft"
 )
 
 // FindObstacles implements netif.Steerer.
@@ -86,34 +88,23 @@ func eachTranslation(visit func(original, reply tuple)) {
 		request.AddData(nl.NewRtAttr(ctaStatusMask, nl.BEUint32Attr(status)))
 		_ = request.ExecuteIter(unix.NETLINK_NETFILTER, 0, func(message []byte) bool {
 			entry := message[min(nl.SizeofNfgenmsg, len(message)):]
-			visit(parseTuple(findAttr(entry, nl.CTA_TUPLE_ORIG)), parseTuple(findAttr(entry, nl.CTA_TUPLE_REPLY)))
+			visit(parseTuple(nft.FindAttr(entry, nl.CTA_TUPLE_ORIG)), parseTuple(nft.FindAttr(entry, nl.CTA_TUPLE_REPLY)))
 			return true
 		})
 	}
 }
 
 func parseTuple(b []byte) tuple {
-	ip := findAttr(b, nl.CTA_TUPLE_IP)
-	transport := findAttr(b, nl.CTA_TUPLE_PROTO)
+	ip := nft.FindAttr(b, nl.CTA_TUPLE_IP)
+	transport := nft.FindAttr(b, nl.CTA_TUPLE_PROTO)
 	addrPort := func(v4, v6, port uint16) netip.AddrPort {
-		addr, _ := netip.AddrFromSlice(slices.Concat(findAttr(ip, v4), findAttr(ip, v6))) // it is zero on error
-		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(slices.Concat(findAttr(transport, port), []byte{0, 0})))
+		addr, _ := netip.AddrFromSlice(slices.Concat(nft.FindAttr(ip, v4), nft.FindAttr(ip, v6))) // it is zero on error
+		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(slices.Concat(nft.FindAttr(transport, port), []byte{0, 0})))
 	}
 	return tuple{
 		from: addrPort(nl.CTA_IP_V4_SRC, nl.CTA_IP_V6_SRC, nl.CTA_PROTO_SRC_PORT),
 		to:   addrPort(nl.CTA_IP_V4_DST, nl.CTA_IP_V6_DST, nl.CTA_PROTO_DST_PORT),
 	}
-}
-
-// findAttr returns the value of a netlink attribute, or nil.
-func findAttr(b []byte, kind uint16) []byte {
-	attrs, _ := nl.ParseRouteAttr(b) // on error, there are none
-	for _, a := range attrs {
-		if a.Attr.Type&^unix.NLA_F_NESTED == kind {
-			return a.Value
-		}
-	}
-	return nil
 }
 
 // HasLocalClients implements netif.Steerer.

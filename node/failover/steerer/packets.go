@@ -34,54 +34,54 @@ func probeTag(node netip.Addr) []byte {
 	return b[12:]
 }
 
-// assignProbePorts gives each new peer a port that no recent peer has had.
-func (a *address) assignProbePorts() {
-	const firstPort, numPorts = 1 << 15, 1 << 15
-	ports := map[netip.Addr]uint16{}
+// firstPeerNumber and all higher numbers are for peers.
+const firstPeerNumber = 1 << 15
+
+// numberPeers gives each new peer a number that no recent peer has had.
+func (a *address) numberPeers() {
+	numbers := map[netip.Addr]uint16{}
 	for _, p := range a.Peers {
-		port, exists := a.probePorts[p.Addr]
+		number, exists := a.numbers[p.Addr]
 		if !exists {
-			a.lastPort++
-			port = firstPort + a.lastPort%numPorts
+			a.lastNumber++
+			number = firstPeerNumber | a.lastNumber
 		}
-		ports[p.Addr] = port
+		numbers[p.Addr] = number
 	}
-	a.probePorts = ports
+	a.numbers = numbers
 }
 
 // Probe implements netif.Steerer.
-func (s *Steerer) Probe(addr netip.Addr) (answered []netip.Addr, err error) {
+func (s *Steerer) Probe(addr netip.Addr) (answers netif.ProbeAnswers, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a, err := s.planned(addr)
 	if err != nil {
-		return nil, err
+		return answers, err
 	}
 	if s.packets == nil {
 		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // it receives nothing
 		if err != nil {
-			return nil, os.NewSyscallError("socket", err)
+			return answers, os.NewSyscallError("socket", err)
 		}
 		s.packets = os.NewFile(uintptr(fd), "packet socket")
 	}
 	a.sendProbes(int(s.packets.Fd()))
 	for _, p := range a.Peers {
-		hasAnswered, err := s.table(addr).Contains(setAnswered, portBytes(a.probePorts[p.Addr]))
+		hasAnswered, err := s.table(addr).Contains(setAnswered, portBytes(a.numbers[p.Addr]))
 		if err != nil {
-			return nil, err
+			return answers, err
 		}
 		if hasAnswered {
-			answered = append(answered, p.Addr)
+			answers.Returned = append(answers.Returned, p.Addr)
 		}
 	}
-	return answered, nil
+	answers.Present = s.findPresent(a)
+	return answers, nil
 }
 
 func (a *address) sendProbes(fd int) {
-	etherType := uint16(unix.ETH_P_IP)
-	if a.Addr.Is6() {
-		etherType = unix.ETH_P_IPV6
-	}
+	etherType := familyOf(a.Addr).etherType
 	port := uint16(discardPort)
 	if i := slices.IndexFunc(a.Groups, func(g netif.PortGroup) bool { return g.Protocol == netif.TCP }); i >= 0 {
 		port = a.Groups[i].Ports[0] // the network may filter others
@@ -92,7 +92,7 @@ func (a *address) sendProbes(fd int) {
 		to.Halen = uint8(copy(to.Addr[:], mac))
 		probe := emptySegment{
 			flags:    flagACK,
-			from:     netip.AddrPortFrom(familyOf(a.Addr).probeSource, a.probePorts[p.Addr]),
+			from:     netip.AddrPortFrom(familyOf(a.Addr).probeSource, a.numbers[p.Addr]),
 			to:       netip.AddrPortFrom(a.Addr, port),
 			sequence: binary.BigEndian.Uint32(probeTag(a.link.Addr)),
 			ack:      a.probeNonce,
@@ -141,7 +141,7 @@ func (s *Steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {
 	b := s.table(addr).Edit()
 	b.RenewElements(setPrompted, promptedMemory, flowKeys(connections)...)
 	if err := b.Commit(); err != nil {
-		return err
+		return asBusy(err)
 	}
 	for _, c := range connections {
 		for _, flags := range []byte{flagACK, flagSYN | flagACK} {
@@ -184,7 +184,10 @@ type emptySegment struct {
 }
 
 // packet returns the segment with its IP header.
-func (s emptySegment) packet() []byte {
+func (s emptySegment) packet() []byte { return s.packetOf(unix.IPPROTO_TCP, defaultTTL) }
+
+// packetOf is like packet, with other values in the IP header.
+func (s emptySegment) packetOf(protocol, ttl byte) []byte {
 	const window, checksumOffset = 1024, 16
 	addrs := slices.Concat(s.from.Addr().AsSlice(), s.to.Addr().AsSlice())
 	tcp := slices.Concat(portBytes(s.from.Port()), portBytes(s.to.Port()))
@@ -194,10 +197,10 @@ func (s emptySegment) packet() []byte {
 	pseudoHeader := slices.Concat(addrs, []byte{0, unix.IPPROTO_TCP, 0, tcpHeaderLen})
 	binary.BigEndian.PutUint16(tcp[checksumOffset:], checksum(slices.Concat(pseudoHeader, tcp)))
 	if s.from.Addr().Is6() {
-		return slices.Concat([]byte{6 << 4, 0, 0, 0, 0, tcpHeaderLen, unix.IPPROTO_TCP, defaultTTL}, addrs, tcp)
+		return slices.Concat([]byte{6 << 4, 0, 0, 0, 0, tcpHeaderLen, protocol, ttl}, addrs, tcp)
 	}
 	const dontFragment, headerChecksumOffset = 0x40, 10
-	ip := []byte{4<<4 | ipv4HeaderLen/4, 0, 0, ipv4HeaderLen + tcpHeaderLen, 0, 0, dontFragment, 0, defaultTTL, unix.IPPROTO_TCP, 0, 0}
+	ip := []byte{4<<4 | ipv4HeaderLen/4, 0, 0, ipv4HeaderLen + tcpHeaderLen, 0, 0, dontFragment, 0, ttl, protocol, 0, 0}
 	ip = append(ip, addrs...)
 	binary.BigEndian.PutUint16(ip[headerChecksumOffset:], checksum(ip))
 	return append(ip, tcp...)

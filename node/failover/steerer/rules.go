@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -41,9 +40,14 @@ const (
 	setSessions = "sessions" // see netif.Steerer.SetSessions
 	setRecent   = "recent"   // the UDP sessions that have had a datagram
 	setPrompted = "prompted" // see netif.Steerer.Prompt
+	setIdle     = "idle"     // see netif.AwaitedConnections
+	mapAwaited  = "awaited"  // the long connections among those, with the priorities of their peers
 
 	setLocalClients = "local_clients" // the address; see netif.Steerer.HasLocalClients
 )
+
+// receivedCounter counts all packets for the address.
+const receivedCounter = "received"
 
 const (
 	hashSeed = 0x77656972
@@ -54,6 +58,7 @@ const (
 // family has what differs between IPv4 and IPv6.
 type family struct {
 	number       uint8
+	etherType    uint16
 	key          nft.KeyType
 	source, dest nft.Field
 	ttl          nft.Field
@@ -67,6 +72,7 @@ func familyOf(addr netip.Addr) family {
 	if addr.Is4() {
 		return family{
 			number:      unix.NFPROTO_IPV4,
+			etherType:   unix.ETH_P_IP,
 			key:         nft.IPv4,
 			source:      nft.NetworkField(12, 4),
 			dest:        nft.NetworkField(16, 4),
@@ -79,6 +85,7 @@ func familyOf(addr netip.Addr) family {
 	}
 	return family{
 		number:      unix.NFPROTO_IPV6,
+		etherType:   unix.ETH_P_IPV6,
 		key:         nft.IPv6,
 		source:      nft.NetworkField(8, 16),
 		dest:        nft.NetworkField(24, 16),
@@ -112,36 +119,63 @@ const (
 // rules adds the rules of one address to a transaction.
 type rules struct {
 	*nft.Batch
-	*address
+	*tableSpec
 	family
 }
 
-func addRules(b *nft.Batch, a *address, lease time.Duration) {
-	r := rules{Batch: b, address: a, family: familyOf(a.Addr)}
+// isOwnConnection matches the segments of the TCP connections that were accepted since MarkListener, which are transparent like their
+// listener. It also makes the kernel reassemble fragments.
+func (r rules) isOwnConnection() nft.Expr {
+	const unusedPort = 1
+	return nft.TProxy(r.number, unusedPort)
+}
+
+func (r rules) addLease() {
+	r.AddSet(nft.Set{Name: setLease, Key: r.key, Expires: true})
+	r.RenewElements(setLease, r.Lease, r.Addr.AsSlice())
+}
+
+func (r rules) renewLease() nft.Expr {
+	return slices.Concat(nft.Load(r.dest), nft.Remember(setLease, r.Lease))
+}
+
+func (r rules) isExpired() nft.Expr { return slices.Concat(nft.Load(r.dest), nft.IsNotIn(setLease)) }
+
+// addSteering adds the table of the IP family.
+func (r rules) addSteering() {
 	flow := nft.Concat(r.key, nft.Port, nft.Port)
-	b.AddSet(nft.Set{Name: setLease, Key: r.key, Expires: true})
-	b.AddSet(nft.Set{Name: setAnswered, Key: nft.Port, Expires: true, IsDynamic: true, MaxLen: 1 << 10})
-	b.AddSet(nft.Set{Name: setSessions, Key: flow})
-	b.AddSet(nft.Set{Name: setRecent, Key: flow, Expires: true, IsDynamic: true, MaxLen: netif.MaxSessions})
-	b.AddSet(nft.Set{Name: setPrompted, Key: flow, Expires: true})
-	b.AddSet(nft.Set{Name: setLocalClients, Key: r.key, Expires: true, IsDynamic: true, MaxLen: 16})
-	b.RenewElements(setLease, lease, a.Addr.AsSlice())
+	r.addLease()
+	r.AddSet(nft.Set{Name: setAnswered, Key: nft.Port, Expires: true, IsDynamic: true, MaxLen: 1 << 10})
+	r.AddSet(nft.Set{Name: setSessions, Key: flow})
+	r.AddSet(nft.Set{Name: setRecent, Key: flow, Expires: true, IsDynamic: true, MaxLen: netif.MaxSessions})
+	r.AddSet(nft.Set{Name: setPrompted, Key: flow, Expires: true})
+	r.AddSet(nft.Set{Name: setIdle, Key: flow})
+	r.AddPriorityMap(mapAwaited, flow)
+	r.AddSet(nft.Set{Name: setLocalClients, Key: r.key, Expires: true, IsDynamic: true, MaxLen: 16})
+	r.AddCounter(receivedCounter)
 
 	r.addPeerChains()
 	r.addConnectionChains()
 	r.addProbeChain()
 	r.addLocalChain()
-	b.AddChain("steer")
-	b.AddRule("steer", nft.MetaIs(unix.NFT_META_IIFTYPE, binary.NativeEndian.AppendUint16(nil, unix.ARPHRD_LOOPBACK)...), nft.Goto("local"))
-	b.AddRule("steer", r.source.Is(r.probeSource.AsSlice()...), nft.Goto("probe"))
-	for i := range a.Groups {
-		r.addGroup(fmt.Sprint("ports_", i), &a.Groups[i])
+	r.addExpiredChain()
+	r.AddChain("steer")
+	r.AddRule("steer", nft.MetaIs(unix.NFT_META_IIFTYPE, binary.NativeEndian.AppendUint16(nil, unix.ARPHRD_LOOPBACK)...), nft.Goto("local"))
+	r.AddRule("steer", r.isExpired(), nft.Goto("expired"))
+	r.AddRule("steer", r.source.Is(r.probeSource.AsSlice()...), nft.Goto("probe"))
+	for i := range r.Groups {
+		r.addGroup(fmt.Sprint("ports_", i), &r.Groups[i])
 	}
 	r.addTooBig()
-	b.AddHook("prerouting", unix.NF_INET_PRE_ROUTING, steeringPriority)
-	b.AddRule("prerouting", nft.Load(r.dest), nft.IsIn(setLease), nft.Goto("steer"))
+
+	isForAddr := r.dest.Is(r.Addr.AsSlice()...)
+	r.AddHook("prerouting", unix.NF_INET_PRE_ROUTING, steeringPriority)
+	r.AddRule("prerouting", isForAddr, nft.Count(receivedCounter), isTCP(), hasNoSYN(), r.isOwnConnection(), nft.Accept())
+	r.AddRule("prerouting", isForAddr, nft.Goto("steer"))
 	r.addMarking()
 }
+
+func hasNoSYN() nft.Expr { return tcpFlags.HasBits([]byte{flagSYN}, []byte{0}) }
 
 func isProtocol(number byte) nft.Expr { return nft.MetaIs(unix.NFT_META_L4PROTO, number) }
 
@@ -178,22 +212,20 @@ func (r rules) isOneOfPorts(field nft.Field, ports []uint16) nft.Expr {
 	return slices.Concat(nft.Load(field), r.IsOneOf(nft.Port, keys))
 }
 
-func replaceSessions(b *nft.Batch, sessions []netif.Flow) {
-	b.ClearSet(setSessions)
-	b.AddElements(setSessions, 0, flowKeys(sessions)...)
-}
-
-// setStage sets the stage with which the next copy of the packet arrives.
-func (r rules) setStage(stage byte) nft.Expr {
+func (r rules) setTTL(ttl byte) nft.Expr {
 	if r.Addr.Is4() {
-		return r.ttl.SetInIPv4Header(stage + 1)
+		return r.ttl.SetInIPv4Header(ttl)
 	}
-	return r.ttl.Set(stage + 1)
+	return r.ttl.Set(ttl)
 }
 
-// passTo sends the packet to a peer. Unlike routing, that needs no IP forwarding.
+// copyTo sends a copy of the packet to a peer. Unlike routing, that needs no IP forwarding.
+func (r rules) copyTo(peer netip.Addr, stage byte) nft.Expr {
+	return slices.Concat(nft.SetPriority(peerPriority(r.numbers[peer])), r.handOver(stage))
+}
+
 func (r rules) passTo(peer netip.Addr, stage byte) nft.Expr {
-	return slices.Concat(r.setStage(stage), nft.Dup(peer.AsSlice()), nft.Drop())
+	return slices.Concat(r.copyTo(peer, stage), nft.Drop())
 }
 
 // peerChain returns the chain that sends a packet to a server, or "" if that is this node.
@@ -214,15 +246,11 @@ func (r rules) addPeerChains() {
 	}
 }
 
-// addConnectionChains adds the chains that keep the packets of this node's TCP connections, and those that open a UDP session.
-//
-// A lookup finds the listener if there is no connection. A listener is transparent; see MarkListener. The connections that it has
-// accepted since inherit that, so tproxy looks for those. That expression also makes the kernel reassemble fragments.
+// addConnectionChains adds the chains that keep the packets of this node's older TCP connections, and those that open a UDP session. A
+// lookup finds the listener if there is no connection, and that is transparent.
 func (r rules) addConnectionChains() {
-	const unusedPort = 1
 	r.AddChain("connection")
 	r.AddRule("connection", nft.HasNonTransparentSocket(), nft.Accept())
-	r.AddRule("connection", isTCP(), nft.TProxy(r.number, unusedPort), nft.Accept())
 
 	r.AddChain("session")
 	r.AddRule("session", r.loadFlow(), nft.Remember(setRecent, netif.SessionMemory))
@@ -243,9 +271,14 @@ func (r rules) addProbeChain() {
 // addLocalChain adds the chain for the packets that this machine sends to the address. They cannot leave it.
 func (r rules) addLocalChain() {
 	r.AddChain("local")
+	isRenewal := nft.HasPriority(nft.RenewalPriority)
+	r.AddRule("local", isRenewal, r.renewLease())
+	r.AddRule("local", isRenewal, nft.SetPriority(testPriority), r.handOver(stageFinal), nft.Drop())
+	r.AddRule("local", r.ttl.IsAtMost(stageDirected+1), nft.Drop()) // it was handed over, but the other table is missing
 	if !r.IsHidden {
 		return
 	}
+	r.AddRule("local", r.isExpired(), nft.Accept())
 	for _, g := range r.Groups {
 		for _, field := range []nft.Field{destPort, sourcePort} {
 			r.AddRule("local", isTransportOf(g.Protocol), r.isOneOfPorts(field, g.Ports), nft.Accept())
@@ -255,6 +288,15 @@ func (r rules) addLocalChain() {
 		r.AddRule("local", isTransportOf(protocol), nft.Load(r.dest), nft.Remember(setLocalClients, netif.ProbeMemory))
 	}
 	r.AddRule("local", isTCP(), tcpFlags.HasBits([]byte{flagRST}, []byte{0}), nft.ResetTCP())
+}
+
+// addExpiredChain adds the chain for the time in which weir has stalled or crashed. The address may outlast the lease, and its kernel
+// would then reset the connections that peers search for.
+func (r rules) addExpiredChain() {
+	r.AddChain("expired")
+	r.AddRule("expired", r.isFromClient(), nft.Accept())
+	r.AddRule("expired", isTCP(), nft.Jump("connection"))
+	r.AddRule("expired", isTCP(), nft.Drop())
 }
 
 func (r rules) addGroup(chain string, g *netif.PortGroup) {
@@ -268,6 +310,8 @@ func (r rules) addGroup(chain string, g *netif.PortGroup) {
 		r.AddRule(chain, isSYN, nft.Accept())
 		r.AddRule(chain, r.ttl.Is(stageFinal), nft.Accept())
 		r.AddRule(chain, nft.Jump("connection"))
+		r.AddRule(chain, r.isFromClient(), share)
+		r.AddRule(chain, r.loadFlow(), nft.SetPriorityFrom(mapAwaited), r.handOver(stageFinal), nft.Drop())
 		r.addPromptedSearch(chain, g.Search)
 		r.addSearch(chain, g.Search, share, nft.Accept())
 	case netif.UDP:
@@ -275,6 +319,7 @@ func (r rules) addGroup(chain string, g *netif.PortGroup) {
 		r.AddRule(chain, r.ttl.Is(stageFinal), keep)
 		r.AddRule(chain, r.loadFlow(), nft.IsIn(setRecent), keep)
 		r.AddRule(chain, r.loadFlow(), nft.IsIn(setSessions), keep)
+		r.AddRule(chain, r.isFromClient(), share)
 		r.addSearch(chain, g.Search, share, keep)
 	case netif.QUIC:
 		r.addQUIC(chain, g.Search)
@@ -288,14 +333,19 @@ func (r rules) addShare(chain string, servers []netip.Addr) {
 	r.AddChain(chain)
 	switch {
 	case len(servers) > 1:
-		var targets []string
-		for _, server := range assignBuckets(servers) {
-			targets = append(targets, r.peerChain(server))
-		}
-		r.AddRule(chain, nft.Hash(hashSeed, numBuckets, r.source, sourcePort), r.GotoByIndex(targets))
+		r.AddRule(chain, r.gotoServer(servers))
 	case len(servers) == 1 && servers[0] != r.link.Addr:
 		r.AddRule(chain, nft.Goto(r.peerChain(servers[0])))
 	}
+}
+
+// gotoServer continues in the chain of the packet's server, and does not match if that is this node.
+func (r rules) gotoServer(servers []netip.Addr) nft.Expr {
+	var targets []string
+	for _, server := range assignBuckets(servers) {
+		targets = append(targets, r.peerChain(server))
+	}
+	return slices.Concat(nft.Hash(hashSeed, numBuckets, r.source, sourcePort), r.GotoByIndex(targets))
 }
 
 // nextInSearch returns the lowest address of search above this node's.
@@ -316,7 +366,6 @@ func (r rules) addSearch(chain string, search []netip.Addr, share, keep nft.Expr
 		r.AddRule(chain, isSearching, share)
 		r.AddRule(chain, isSearching, keep)
 	}
-	r.AddRule(chain, r.isFromClient(), share)
 	if len(search) == 0 {
 		r.AddRule(chain, keep)
 		return
@@ -324,7 +373,7 @@ func (r rules) addSearch(chain string, search []netip.Addr, share, keep nft.Expr
 	r.AddRule(chain, r.passTo(search[0], stageSearching))
 }
 
-// addPromptedSearch adds the rules that reset a prompted connection. A client may have used its port again for one on another node.
+// addPromptedSearch adds the rules that reset a prompted or idle connection. A client may have used its port again for one on another node.
 func (r rules) addPromptedSearch(chain string, search []netip.Addr) {
 	reset := slices.Concat(isTCP(), nft.ResetTCP())
 	begin := reset
@@ -336,7 +385,10 @@ func (r rules) addPromptedSearch(chain string, search []netip.Addr) {
 		proceed = r.passTo(next, stagePrompted)
 	}
 	r.AddRule(chain, r.ttl.Is(stagePrompted), proceed)
-	r.AddRule(chain, r.isFromClient(), r.loadFlow(), nft.IsIn(setPrompted), begin)
+	for _, set := range []string{setPrompted, setIdle} {
+		r.AddRule(chain, r.ttl.Is(stageSearching), r.loadFlow(), nft.IsIn(set), proceed)
+		r.AddRule(chain, r.loadFlow(), nft.IsIn(set), begin)
+	}
 }
 
 // addQUIC adds the rules for the connection IDs of known nodes. A node never keeps the packet of a peer's connection, whatever its TTL,
@@ -370,9 +422,8 @@ func (r rules) addTooBig() {
 		return
 	}
 	r.AddChain("too_big")
-	r.AddRule("too_big", r.setStage(stageFinal))
 	for _, peer := range slices.SortedFunc(maps.Keys(peers), netip.Addr.Compare) {
-		r.AddRule("too_big", nft.Dup(peer.AsSlice()))
+		r.AddRule("too_big", r.copyTo(peer, stageFinal))
 	}
 	ports := slices.Sorted(maps.Keys(portsOf(&r.SteeringPlan, netif.TCP, netif.UDP, netif.QUIC)))
 	r.AddRule("steer", isProtocol(r.icmp), nft.TransportField(0, 1).Is(r.tooBig[0]), nft.TransportField(1, 1).Is(r.tooBig[1]), r.isFromClient(),

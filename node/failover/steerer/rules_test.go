@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -41,13 +40,14 @@ func TestRulesAskSocketsOnlyForTransparency(t *testing.T) {
 	for family, addr := range map[string]netip.Addr{"ip": sharedAddr, "ip6": netip.MustParseAddr("fd00::200")} {
 		table := family + " " + tableName(addr)
 		runNFT(t, strings.ReplaceAll("add table T; add chain T connection; add rule T connection socket wildcard 1 return", "T", table))
-		a := &address{SteeringPlan: validPlan(), expiresAt: time.Now().Add(time.Minute)}
+		a := &address{tableSpec: tableSpec{SteeringPlan: validPlan()}}
 		peer := addr.Next()
 		a.Addr = addr
 		a.link.Addr = addr.Prev()
 		a.Peers[0].Addr = peer
 		a.Groups[0].Servers = []netip.Addr{a.link.Addr, peer}
 		a.Groups[0].Search = []netip.Addr{peer}
+		a.numberPeers()
 		if err := s.writeTables(a, false); err != nil {
 			t.Fatal(err)
 		}

@@ -110,14 +110,27 @@ func (*Steerer) Connections(addr netip.Addr, ports []uint16, withHandshakes bool
 }
 
 // Connections is netif.Steerer.Connections. It needs no privileges.
-func Connections(addr netip.Addr, ports []uint16, withHandshakes bool) (flows []netif.Flow, err error) {
+func Connections(addr netip.Addr, ports []uint16, withHandshakes bool) ([]netif.Flow, error) {
+	if withHandshakes {
+		return findFlows(addr, ports, openStates|handshakeState)
+	}
+	return findFlows(addr, ports, openStates)
+}
+
+// HalfOpen implements netif.Steerer.
+func (*Steerer) HalfOpen(addr netip.Addr, ports []uint16) ([]netif.Flow, error) {
+	return HalfOpen(addr, ports)
+}
+
+// HalfOpen is netif.Steerer.HalfOpen. It needs no privileges.
+func HalfOpen(addr netip.Addr, ports []uint16) ([]netif.Flow, error) {
+	return findFlows(addr, ports, handshakeState)
+}
+
+func findFlows(addr netip.Addr, ports []uint16, states uint32) (flows []netif.Flow, err error) {
 	isListed := map[uint16]bool{}
 	for _, port := range ports {
 		isListed[port] = true
-	}
-	states := uint32(openStates)
-	if withHandshakes {
-		states |= handshakeState
 	}
 	sockets, err := findSockets(addr, isListed, states)
 	for _, id := range sockets {

@@ -8,8 +8,9 @@ import (
 	"net/netip"
 	"os"
 	"reflect"
-	"strings"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,13 +21,12 @@ import (
 	"github.com/weir-lb/weir/node/failover/nft"
 )
 
-// hidingMargin is how long the ARP table outlasts the address that it hides. The kernel removes an expired address late.
-const hidingMargin = 3 * time.Second
-
 // Steerer implements netif.Steerer.
 type Steerer struct {
 	kernel netif.Kernel
 	limits Limits
+
+	lacksModules, allowsShortcut atomic.Bool // the results of LoadModules
 
 	timeWaitMu sync.Mutex // limits endTimeWait to one CPU
 
@@ -40,16 +40,22 @@ type Steerer struct {
 
 // address is the state of an address that has a plan.
 type address struct {
-	netif.SteeringPlan
-	link            link
-	expiresAt       time.Time
-	sessions        []netif.Flow
-	guard           guard
-	mayBeOnLoopback bool
+	tableSpec
+	expiresAt time.Time
+	sessions  []netif.Flow
+	awaited   map[netip.Addr]netif.AwaitedConnections // by peer
 
-	probeNonce uint32                // only a node that has received a probe knows it
-	probePorts map[netip.Addr]uint16 // the source port of the probes for each peer
-	lastPort   uint16
+	written                      *tableSpec       // what the kernel has got last, or nil
+	isOutdated, isHidingOutdated bool             // another program may have replaced the tables since
+	lacksFlows                   bool             // its sessions or awaited connections may be outdated
+	hiding                       *arptable.Layout // of the ARP table, or nil
+	isHiddenNow                  bool             // the last renewal of that table has succeeded
+
+	guard           guard
+	presence        *presence // nil unless peers are awaited
+	mayBeOnLoopback bool
+	lastNumber      uint16
+	numTests        int // see testHandover
 }
 
 // New returns a Steerer that has not changed anything yet.
@@ -62,21 +68,10 @@ func inBackground(name string, run func()) {
 	go tasks.Do(name, run)
 }
 
-func tableName(addr netip.Addr) string {
-	return "weir_" + strings.NewReplacer(".", "_", ":", "_").Replace(addr.String())
-}
-
-func (s *Steerer) table(addr netip.Addr) nft.Table {
-	return nft.Table{Family: familyOf(addr).number, Name: tableName(addr), Conn: &s.conn}
-}
-
-func (s *Steerer) arpTable(addr netip.Addr) arptable.Table {
-	return arptable.Table{Name: tableName(addr), Conn: &s.conn}
-}
-
 // Link implements netif.Steerer.
 func (s *Steerer) Link(addr netip.Addr) (netif.SteeringLink, error) {
 	l, err := s.findLink(addr)
+	l.LacksModules = s.lacksModules.Load()
 	return l.SteeringLink, err
 }
 
@@ -96,68 +91,76 @@ func (s *Steerer) Apply(plan netif.SteeringPlan) error {
 	}
 	a, exists := s.addresses[plan.Addr]
 	if !exists {
-		a = &address{probeNonce: rand.Uint32(), mayBeOnLoopback: true} // an earlier process may have added it
+		a = &address{awaited: map[netip.Addr]netif.AwaitedConnections{}, mayBeOnLoopback: true} // an earlier process may have added it
+		a.probeNonce = rand.Uint32()
 		s.addresses[plan.Addr] = a
 	}
 	hasOrderChanged := !reflect.DeepEqual(a.Groups, plan.Groups)
-	a.SteeringPlan = plan
-	a.link = l
-	a.expiresAt = time.Now().Add(plan.Lease)
-	a.assignProbePorts()
-	if err := s.writeTables(a, false); err != nil {
+	a.setPlan(&plan, &l)
+	hasSpreadPorts := slices.ContainsFunc(plan.Groups, func(g netif.PortGroup) bool { return isSpread(&g) })
+	a.hasShortcut = plan.GetsClients && hasSpreadPorts && s.allowsShortcut.Load()
+	if hasOrderChanged {
+		defer inBackground("TIME_WAIT sockets", func() { s.endTimeWait(&plan) })
+	}
+	err = s.syncTables(a)
+	if err != nil && !errors.Is(err, netif.ErrBusy) {
 		_ = a.guard.remove(a.Addr) // the table may be gone
 		return err
 	}
-	if err := a.guard.renew(&plan); err != nil {
-		return fmt.Errorf("add an XFRM policy: %w", err)
+	if s.isInEffect(a) { // the guard would drop all packets of a table that has yet to be written
+		if err := a.guard.renew(&plan); err != nil {
+			return fmt.Errorf("add an XFRM policy: %w", err)
+		}
 	}
-	if hasOrderChanged {
-		inBackground("TIME_WAIT sockets", func() { s.endTimeWait(&plan) })
+	err = errors.Join(err, s.syncLoopback(a))
+	if err == nil && a.lacksFlows {
+		err = s.writeFlows(a)
 	}
-	switch {
-	case plan.OnLoopback:
-		a.mayBeOnLoopback = true
-		err = s.kernel.AddToLoopback(plan.Addr, plan.Lease)
-	case a.mayBeOnLoopback:
-		err = s.removeFromLoopback(plan.Addr)
-		a.mayBeOnLoopback = err != nil
+	if err == nil && len(plan.Peers) > 0 {
+		err = s.testHandover(a)
 	}
 	return err
 }
 
-// writeTables writes the rules, for the rest of the lease.
-func (s *Steerer) writeTables(a *address, withSessions bool) error {
-	lease := time.Until(a.expiresAt)
-	write := func(b *nft.Batch) error {
-		addRules(b, a, lease)
-		if withSessions {
-			replaceSessions(b, a.sessions)
+func (a *address) setPlan(plan *netif.SteeringPlan, l *link) {
+	a.SteeringPlan = *plan
+	a.link = *l
+	a.expiresAt = time.Now().Add(plan.Lease)
+	a.numberPeers()
+	for peer := range a.awaited {
+		if _, isPeer := a.numbers[peer]; !isPeer {
+			delete(a.awaited, peer)
+			a.lacksFlows = true
 		}
-		return b.Commit()
 	}
-	err := write(s.table(a.Addr).Update())
-	if err != nil { // the nft program may have created the sets with other properties
-		withSessions = true
-		err = write(s.table(a.Addr).Recreate())
-	}
-	if err == nil && a.IsHidden && a.Addr.Is4() {
-		err = s.hideFromARP(a.Addr, lease+hidingMargin)
-	}
-	if err != nil {
-		return fmt.Errorf("write the nftables table %q: %w", tableName(a.Addr), err)
-	}
-	return nil
 }
 
-func (s *Steerer) hideFromARP(addr netip.Addr, lease time.Duration) error {
-	layout, err := arptable.ReadLayout([]netip.Addr{addr})
-	if err != nil {
-		layout, err = arptable.ReadLayout([]netip.Addr{addr}) // a change of addresses interrupts their listing
+func (s *Steerer) isInEffect(a *address) bool {
+	return s.table(a.Addr).LastsFor(setLease, a.Addr.AsSlice(), 0)
+}
+
+// asBusy returns netif.ErrBusy for a transaction that waits.
+func asBusy(err error) error {
+	if nft.IsWaiting(err) {
+		return fmt.Errorf("%w: %w", netif.ErrBusy, nft.ErrBusy)
 	}
-	if err != nil {
-		return err
+	return err
+}
+
+// syncLoopback adds the address to the loopback interface or removes it, as the plan says. It never adds one that ARP would reveal.
+func (s *Steerer) syncLoopback(a *address) (err error) {
+	switch {
+	case a.OnLoopback && a.IsHidden && a.Addr.Is4() && !a.isHiddenNow:
+	case a.OnLoopback:
+		a.mayBeOnLoopback = true
+		err = s.kernel.AddToLoopback(a.Addr, a.Lease)
+	case a.mayBeOnLoopback:
+		a.hiding = nil
+		a.isHiddenNow = false
+		err = asBusy(s.removeFromLoopback(a.Addr))
+		a.mayBeOnLoopback = err != nil
 	}
-	return s.arpTable(addr).Write(layout, nil, lease)
+	return err
 }
 
 // removeFromLoopback removes a virtual IP that Apply has added.
@@ -177,24 +180,6 @@ func (s *Steerer) removeFromLoopback(addr netip.Addr) error {
 	return s.arpTable(addr).Delete()
 }
 
-func (s *Steerer) watchTables() (err error) {
-	if s.events == nil {
-		s.events, err = nft.WatchDeletions(s.restore, unix.NFPROTO_IPV4, unix.NFPROTO_IPV6, unix.NFPROTO_ARP)
-	}
-	return err
-}
-
-func (s *Steerer) restore() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, a := range s.addresses {
-		if time.Now().Before(a.expiresAt) && s.writeTables(a, true) == nil {
-			continue
-		}
-		_ = a.guard.remove(a.Addr) // otherwise it expires
-	}
-}
-
 // SetSessions implements netif.Steerer.
 func (s *Steerer) SetSessions(addr netip.Addr, sessions []netif.Flow) error {
 	s.mu.Lock()
@@ -207,9 +192,25 @@ func (s *Steerer) SetSessions(addr netip.Addr, sessions []netif.Flow) error {
 		return err
 	}
 	a.sessions = sessions
-	b := s.table(addr).Edit()
-	replaceSessions(b, sessions)
-	return b.Commit()
+	return s.writeFlows(a)
+}
+
+// Await implements netif.Steerer.
+func (s *Steerer) Await(addr netip.Addr, connections netif.AwaitedConnections) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a, err := s.planned(addr)
+	if err != nil {
+		return err
+	}
+	if _, isPeer := a.numbers[connections.Peer]; !isPeer {
+		return fmt.Errorf("%s is not a peer", connections.Peer)
+	}
+	if err := a.checkFlows(slices.Concat(connections.Long, connections.Idle), netif.TCP, netif.MaxAwaited); err != nil {
+		return err
+	}
+	a.awaited[connections.Peer] = connections
+	return s.writeFlows(a)
 }
 
 func (s *Steerer) planned(addr netip.Addr) (*address, error) {
@@ -231,6 +232,9 @@ func (s *Steerer) Remove(addr netip.Addr) error {
 }
 
 func (s *Steerer) remove(addr netip.Addr) error {
+	if a := s.addresses[addr]; a != nil {
+		a.closePresence()
+	}
 	delete(s.addresses, addr)
 	if len(s.addresses) == 0 {
 		defer s.closeSockets()
@@ -239,10 +243,15 @@ func (s *Steerer) remove(addr netip.Addr) error {
 	if guardErr := new(guard).remove(addr); guardErr != nil { // it would drop packets without the table
 		return errors.Join(err, guardErr)
 	}
-	return errors.Join(err, s.table(addr).Delete())
+	return errors.Join(err, s.forwardingTable(addr).Delete(), s.table(addr).Delete())
 }
 
+// closeSockets also forgets all addresses.
 func (s *Steerer) closeSockets() {
+	for _, a := range s.addresses {
+		a.closePresence()
+	}
+	clear(s.addresses)
 	if s.events != nil {
 		_ = s.events.Close() // it only receives
 		s.events = nil
@@ -256,7 +265,6 @@ func (s *Steerer) closeSockets() {
 func (s *Steerer) Detach() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.addresses)
 	s.closeSockets()
 	return nil
 }
@@ -275,7 +283,6 @@ func (s *Steerer) Close() (err error) {
 			err = errors.Join(err, s.remove(addr))
 		}
 	}
-	clear(s.addresses)
 	s.closeSockets()
 	return err
 }

@@ -30,17 +30,24 @@ const (
 
 // nodeOffers has a node's offers for the addresses for which some node is active. It is an RPC format.
 type nodeOffers struct {
-	Process uint64  `json:"process"` // random
-	Version uint64  `json:"version"` // increases with each change
+	Process uint64  `json:"process"`          // random
+	Origin  uint64  `json:"origin,omitempty"` // the same, but an upgrade passes it on with the connections
+	Version uint64  `json:"version"`          // increases with each change
 	Offers  []offer `json:"offers,omitempty"`
 }
 
 // peer is another member of the cluster.
 type peer struct {
 	name    string
+	link    string // the address of its cluster port
 	isAlive bool
+	lostAt  time.Time // when this node has noticed that isAlive is no longer true
 	offers  nodeOffers
 	heardAt time.Time
+
+	isKnocking bool // see Service.knock
+	knockedAt  time.Time
+	endedAt    time.Time // when its machine has last refused a connection to the cluster port
 
 	isCalling   bool
 	attemptedAt time.Time // when the last call that has ended began
@@ -58,8 +65,19 @@ func (p *peer) offerFor(addr netip.Addr) offer {
 	return offer{}
 }
 
-func (p *peer) isSilent(way *path) bool {
-	return way.Misses >= missesUntilSilent || (!p.isAlive && way.Misses >= missesUntilNoShare)
+// isResponsive reports whether the peer's offers are up to date.
+func (p *peer) isResponsive() bool { return p.isAlive && p.err == nil }
+
+// offerOf returns the offer of a peer. A holder with long connections counts as active when it may be losing the address, because it may be
+// unable to say so.
+func (s *Service) offerOf(a *address, id string) offer {
+	p := s.peer(id)
+	o := p.offerFor(a.addr)
+	if o.HoldsLong && !o.IsActive && (a.isAssigned || !p.isAlive || a.lists[id].hasJustStopped()) {
+		o.IsActive = true
+		o.Holds = !a.isAssigned
+	}
+	return o
 }
 
 func (p *peer) receive(offers nodeOffers) {
@@ -69,8 +87,12 @@ func (p *peer) receive(offers nodeOffers) {
 	p.heardAt = time.Now()
 }
 
-func (n *nodeOffers) isActive() bool {
-	return slices.ContainsFunc(n.Offers, func(o offer) bool { return o.IsActive })
+func (n *nodeOffers) hasConnections() bool {
+	return slices.ContainsFunc(n.Offers, func(o offer) bool { return o.IsActive || o.HoldsLong })
+}
+
+func (s *Service) isPeerActive(id string) bool {
+	return slices.ContainsFunc(s.addresses, func(a *address) bool { return s.offerOf(a, id).IsActive })
 }
 
 func (s *Service) peer(id string) *peer {
@@ -80,28 +102,49 @@ func (s *Service) peer(id string) *peer {
 	return s.peers[id]
 }
 
-// followMembers updates the peers. The offers of one that gossip has lost stay while its kernel answers, as during its upgrade.
+// followMembers updates the peers, and lets their offers expire.
 func (s *Service) followMembers(members []gossip.Member) {
-	for _, p := range s.peers {
-		p.isAlive = false
-	}
+	isAlive := map[string]bool{}
+	isMember := map[string]bool{}
 	for _, m := range members {
+		isMember[m.ID] = true
 		if m.Alive && m.ID != s.selfID {
 			p := s.peer(m.ID)
 			p.name = m.Name
-			p.isAlive = true
+			p.link = m.Link
+			isAlive[m.ID] = true
 		}
 	}
 	for id, p := range s.peers {
-		hasPath := slices.ContainsFunc(s.addresses, func(a *address) bool { return a.paths[id] != nil && !p.isSilent(a.paths[id]) })
-		if hasPath || time.Since(p.heardAt) < offerLifetime {
+		if p.isAlive && !isAlive[id] {
+			p.lostAt = time.Now()
+		}
+		p.isAlive = isAlive[id]
+		isNeeded := func(a *address) bool { return s.needsOffer(a, id, isMember[id]) }
+		if time.Since(p.heardAt) < offerLifetime || slices.ContainsFunc(s.addresses, isNeeded) {
 			continue
 		}
 		p.offers = nodeOffers{}
-		if !p.isAlive && !p.isCalling {
+		if !p.isAlive && !p.isCalling && !p.isKnocking {
 			delete(s.peers, id)
 		}
 	}
+}
+
+// needsOffer reports whether the offer of a peer counts without a recent exchange.
+func (s *Service) needsOffer(a *address, id string, isMember bool) bool {
+	p := s.peers[id]
+	o := p.offerFor(a.addr)
+	way := a.paths[id]
+	switch {
+	case !o.Addr.IsValid():
+		return false
+	case way != nil && (!a.isSilent(p, way) || s.awaits(a, id)): // its kernel answers, as during its upgrade, or it may return
+		return true
+	case o.HoldsLong && !o.IsActive:
+		return p.isAlive || (way == nil && time.Since(p.lostAt) < offerLifetime)
+	}
+	return isMember && !o.IsActive && a.isOffering() // it may take the address while this node cannot reach it
 }
 
 func (s *Service) updateOffers() {
@@ -114,6 +157,7 @@ func (s *Service) updateOffers() {
 			offers = append(offers, a.offer())
 		}
 	}
+	s.own.Origin = s.origin.Load()
 	if !reflect.DeepEqual(offers, s.own.Offers) {
 		s.own.Offers = offers
 		s.own.Version++
@@ -123,12 +167,24 @@ func (s *Service) updateOffers() {
 // callPeers starts the exchanges that are due.
 func (s *Service) callPeers(members []gossip.Member) {
 	isActive := slices.ContainsFunc(s.addresses, func(a *address) bool { return time.Since(a.activeAt) < lingerPeriod })
+	isOffering := slices.ContainsFunc(s.addresses, func(a *address) bool { return time.Since(a.offeringAt) < lingerPeriod })
 	for _, m := range members {
 		p := s.peers[m.ID]
-		if p == nil || !p.isAlive || p.isCalling || (!isActive && !p.offers.isActive()) {
+		if p == nil || !p.isAlive || p.isCalling {
 			continue
 		}
-		if p.sentVersion != s.own.Version || p.calledBoot != m.Boot || time.Since(p.attemptedAt) >= p.callInterval() {
+		var interval time.Duration
+		switch {
+		case isActive || s.isPeerActive(m.ID):
+			interval = p.callInterval()
+		case isOffering && p.err != nil:
+			interval = refreshInterval
+		case isOffering || (p.offers.hasConnections() && time.Since(p.heardAt) > 2*idleInterval): // its last offer may have got lost
+			interval = idleInterval
+		default:
+			continue
+		}
+		if p.sentVersion != s.own.Version || p.calledBoot != m.Boot || time.Since(p.attemptedAt) >= interval {
 			s.call(m.ID, p, m.Boot)
 		}
 	}
@@ -152,7 +208,7 @@ func (s *Service) call(id string, p *peer, boot uint64) {
 	s.calls.Go(func() {
 		defer cancel()
 		var offers nodeOffers
-		err := s.env.Tasks.Run("packet steering", func() error { return s.sendOffers(ctx, id, own, &offers) })
+		err := s.env.Tasks.Run("packet steering", func() error { return s.callJSON(ctx, id, rpcOffers, own, &offers) })
 		hasTimedOut := err != nil && time.Since(began) >= callTimeout
 		defer s.wakeLoop()
 		s.mu.Lock()
@@ -169,12 +225,12 @@ func (s *Service) call(id string, p *peer, boot uint64) {
 	})
 }
 
-func (s *Service) sendOffers(ctx context.Context, id string, own nodeOffers, response *nodeOffers) error {
-	body, err := json.Marshal(own)
+func (s *Service) callJSON(ctx context.Context, id, method string, request, response any) error {
+	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
-	body, err = s.cluster.Call(ctx, id, rpcOffers, body)
+	body, err = s.cluster.Call(ctx, id, method, body)
 	if err != nil {
 		return err
 	}
@@ -194,11 +250,14 @@ func (s *Service) handleOffers(ctx context.Context, body []byte) ([]byte, error)
 	if s.ctx == nil {
 		return nil, errors.New("the node is starting or stopping")
 	}
-	p := s.peer(transport.CallerID(ctx))
+	id := transport.CallerID(ctx)
+	p := s.peer(id)
 	hasChanged := offers.Process != p.offers.Process || offers.Version != p.offers.Version
 	p.receive(offers)
 	if hasChanged {
 		s.update()
+	}
+	if hasChanged || !s.isPeerActive(id) { // the loop may be idle
 		s.wakeLoop()
 	}
 	return json.Marshal(s.own)
@@ -206,16 +265,16 @@ func (s *Service) handleOffers(ctx context.Context, body []byte) ([]byte, error)
 
 // withdrawOffers tells the peers of an active node that it stops. s.mu must be held.
 func (s *Service) withdrawOffers() {
-	if !s.own.isActive() {
+	if !s.own.hasConnections() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, withdrawTimeout)
 	defer cancel()
-	last := nodeOffers{Process: s.own.Process, Version: s.own.Version + 1}
+	last := nodeOffers{Process: s.own.Process, Origin: s.own.Origin, Version: s.own.Version + 1}
 	var calls task.Group
 	for id, p := range s.peers {
 		if len(p.offers.Offers) > 0 {
-			calls.Go(func() { _ = s.sendOffers(ctx, id, last, &nodeOffers{}) }) // otherwise its probes fail
+			calls.Go(func() { _ = s.callJSON(ctx, id, rpcOffers, last, &nodeOffers{}) }) // otherwise its probes fail
 		}
 	}
 	calls.Wait()

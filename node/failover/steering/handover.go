@@ -1,6 +1,7 @@
 package steering
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,14 +18,16 @@ const handoverKind = admin.FirstHandoverKind + 22
 // handoverState is what the old process of an upgrade passes to the new one, as JSON.
 type handoverState struct {
 	Limit     keepLimit                        `json:"limit"`
+	Origin    uint64                           `json:"origin,omitempty"`
 	Peers     map[string]nodeOffers            `json:"peers,omitempty"` // by node ID
 	Addresses map[netip.Addr]handedOverAddress `json:"addresses,omitempty"`
 }
 
 type handedOverAddress struct {
-	Serves bool             `json:"serves,omitempty"`
-	Kept   *keeping         `json:"kept,omitempty"`
-	Paths  map[string]*path `json:"paths,omitempty"`
+	Serves  bool             `json:"serves,omitempty"`
+	Kept    *keeping         `json:"kept,omitempty"`
+	Paths   map[string]*path `json:"paths,omitempty"`
+	HasLong bool             `json:"has_long,omitempty"`
 }
 
 // Handover implements admin.HandoverSource.
@@ -35,14 +38,19 @@ func (s *Service) Handover() admin.Handover {
 func (s *Service) save(w io.Writer) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state := handoverState{Limit: s.limit, Peers: map[string]nodeOffers{}, Addresses: map[netip.Addr]handedOverAddress{}}
+	state := handoverState{
+		Limit:     s.limit,
+		Origin:    s.origin.Load(),
+		Peers:     map[string]nodeOffers{},
+		Addresses: map[netip.Addr]handedOverAddress{},
+	}
 	for id, p := range s.peers {
 		if len(p.offers.Offers) > 0 {
 			state.Peers[id] = p.offers
 		}
 	}
 	for _, a := range s.addresses {
-		state.Addresses[a.addr] = handedOverAddress{Serves: a.serves, Kept: a.kept, Paths: a.paths}
+		state.Addresses[a.addr] = handedOverAddress{Serves: a.serves, Kept: a.kept, Paths: a.paths, HasLong: a.hasLong.Load()}
 	}
 	return json.NewEncoder(w).Encode(state)
 }
@@ -55,6 +63,7 @@ func (s *Service) load(text []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.limit = state.Limit
+	s.origin.Store(cmp.Or(state.Origin, s.origin.Load()))
 	for id, offers := range state.Peers {
 		s.peer(id).receive(offers)
 	}
@@ -62,6 +71,7 @@ func (s *Service) load(text []byte) error {
 		inherited := state.Addresses[a.addr]
 		a.serves = inherited.Serves
 		a.kept = inherited.Kept
+		a.hasLong.Store(inherited.HasLong)
 		a.paths = map[string]*path{}
 		for id, way := range inherited.Paths {
 			if way != nil {
@@ -84,7 +94,7 @@ func (s *Service) HandOver() (err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ctx = nil
+	s.end()
 	if s.steerer == nil {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 // upgradeSite is the surroundings of a node that has released its address, and keeps connections of it.
@@ -72,10 +73,10 @@ func (u *upgradeSite) moveAndHandOver(t *testing.T) *Service {
 	addr := netip.MustParseAddr(movedIP)
 	u.numOwn = 1
 	s := u.newProcess()
-	s.SetHeld([]netip.Addr{addr})
+	s.SetHolding(vip.Holding{Held: []netip.Addr{addr}})
 	s.begin(t.Context())
 	s.Keep(t.Context(), map[netip.Addr]string{addr: "successor"})
-	s.SetHeld(nil)
+	s.SetHolding(vip.Holding{})
 	if !runUpdates(s, youngPeriod+time.Second) {
 		t.Fatal("the move has kept no connection")
 	}

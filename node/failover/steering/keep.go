@@ -3,6 +3,7 @@ package steering
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -10,34 +11,35 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/sustained"
+	"github.com/weir-lb/weir/lb"
 )
-
-// DefaultKeepLimit is how long a drain or a graceful shutdown keeps the connections of a virtual IP that has moved.
-const DefaultKeepLimit = 30 * time.Second
 
 const (
 	// settlePeriod is how long new clients may still arrive after another node has taken over. youngPeriod limits the wait for that, and
 	// for their handshakes.
 	settlePeriod = 300 * time.Millisecond
 	youngPeriod  = 2 * time.Second
-	// orphanTimeout is how long connections are kept while no node passes their packets on.
-	orphanTimeout = 5 * time.Second
 	// closePeriod is the time that clients get to acknowledge the end of their connections.
 	closePeriod = 300 * time.Millisecond
 )
 
 // keeping is the state of a node that has connections of an address that it no longer attracts.
 type keeping struct {
-	Since    time.Time `json:"since"`
-	HadRoute bool      `json:"had_route"`
+	Since       time.Time `json:"since"`
+	HadRoute    bool      `json:"had_route"`
+	IsUnplanned bool      `json:"unplanned,omitempty"` // the node has lost the address or its share without preparation
 
-	heldReport  uint64 // the number of the agent's last report before the release
-	successorID string
-	connections int
-	countedAt   time.Time
-	isReplaced  sustained.Condition // another node takes the new connections
-	isOrphaned  sustained.Condition
-	closedAt    time.Time // zero until the connections have been closed
+	heldReport        uint64 // the number of the agent's last report before the release
+	successorID       string
+	connections       int
+	countedAt         time.Time
+	isReplaced        sustained.Condition // another node takes the new connections
+	hasBeenReplaced   bool
+	obstacle          string // see netif.Steerer.FindObstacles
+	hasFoundObstacles bool
+	hasClosedBorrowed bool
+	ackedGroups       map[ackGroup]bool // since the keeping has begun
+	closedAt          time.Time         // zero until the connections have been closed
 
 	allowNewConns func()             // set with closedAt
 	stopClosing   context.CancelFunc // nil unless the WebSockets are being closed
@@ -46,7 +48,8 @@ type keeping struct {
 func (k *keeping) isYoung() bool { return k != nil && time.Since(k.Since) < youngPeriod }
 
 func (s *Service) beginKeeping(a *address, f *facts) {
-	a.kept = &keeping{Since: time.Now(), HadRoute: s.hasRoute(a), heldReport: f.held.number}
+	a.kept = &keeping{Since: time.Now(), HadRoute: s.hasRoute(a), heldReport: f.holding.number}
+	a.acks.dueAt = time.Time{}
 }
 
 func (a *address) endKeeping() {
@@ -68,7 +71,7 @@ func (k *keeping) cancelClosing() {
 func (s *Service) updateKept(a *address, f *facts) {
 	k := a.kept
 	switch {
-	case k == nil || (a.isHeld && f.held.number == k.heldReport): // the agent has yet to release the address
+	case k == nil || (a.isHeld && f.holding.number == k.heldReport): // the agent has yet to release the address
 		return
 	case a.isHeld || !a.joinedAt.IsZero():
 		a.endKeeping()
@@ -83,10 +86,13 @@ func (s *Service) updateKept(a *address, f *facts) {
 	}
 	isReplaced := s.isReplaced(a)
 	isSettled := k.isReplaced.Update(isReplaced) >= settlePeriod || !k.isYoung()
-	isOrphaned := k.isOrphaned.Update(!isReplaced) >= orphanTimeout
+	if isReplaced {
+		k.hasBeenReplaced = true
+		s.closeBorrowedPorts(a)
+	}
 	s.countKept(a)
-	switch reason := s.closeReasonOf(a, f, isOrphaned); {
-	case k.connections == 0 && isSettled:
+	switch reason := s.closeReasonOf(a, f); {
+	case k.connections == 0 && (isSettled || (k.IsUnplanned && !a.distributes)):
 		a.endKeeping()
 	case a.isRouted: // it stays on the loopback interface anyway
 	case reason != "":
@@ -95,6 +101,9 @@ func (s *Service) updateKept(a *address, f *facts) {
 			level = errorlog.Warn
 		}
 		s.logf(level, a, "closing the %d connections that this node has kept: %s", k.connections, reason)
+		if a.err != nil {
+			a.fault.noteClosing(reason)
+		}
 		k.cancelClosing()
 		k.allowNewConns = s.balancer.DrainIPs([]netip.Addr{a.addr}, true)
 		k.closedAt = time.Now()
@@ -111,23 +120,64 @@ func (s *Service) isReplaced(a *address) bool {
 	})
 }
 
-// closeReasonOf returns why the kept connections of a virtual IP must be closed, or "".
-func (s *Service) closeReasonOf(a *address, f *facts, isOrphaned bool) string {
+// updateOrphaned measures for how long no node has passed on the packets of this one's connections. A peer that does not respond may have
+// taken the address since its last offer.
+func (s *Service) updateOrphaned(a *address, f *facts) {
+	isOrphaned := a.isActive() && !a.isHeld && !a.isRouted
+	for id, way := range a.paths {
+		p := s.peer(id)
+		mayPassOn := p.offerFor(a.addr).Holds || !p.isResponsive()
+		if mayPassOn && way.works() && time.Since(way.returnedAt) < planLease {
+			isOrphaned = false
+		}
+	}
+	switch {
+	case !isOrphaned:
+		a.orphanedFor = 0
+	case !a.isCutOff:
+		a.orphanedFor += f.elapsed
+	}
+}
+
+// closeReasonOf returns why all kept connections of a virtual IP must be closed, or "".
+func (s *Service) closeReasonOf(a *address, f *facts) string {
+	k := a.kept
 	switch {
 	case s.limit.hasExpired():
 		return "the time limit of the drain or shutdown has expired"
-	case f.isImpaired():
-		return "it " + cmp.Or(f.decision.Problem, f.decision.Reason)
 	case a.err != nil:
 		return a.err.Error()
-	case a.kept.HadRoute && !a.hasRoute && !a.linkAt.IsZero():
-		return "it has lost its default route"
-	case isOrphaned:
-		return "no node passes their packets on"
+	case a.orphanedFor >= awayLimit && time.Since(a.acks.ackedAt) >= awayLimit:
+		return fmt.Sprintf("no node has passed their packets on for %v", awayLimit)
+	case !k.isReplaced.Holds() || a.isRouted: // the address may return to this node
+		return ""
 	case !a.distributes && s.hasLocalClients(a):
 		return "a program on this node uses another port of the address, and could not reach the holder"
+	case !k.hasFoundObstacles && !a.distributes:
+		k.hasFoundObstacles = true
+		k.obstacle = s.findObstacles([]*address{a}, f)[a.addr]
 	}
-	return ""
+	return cmp.Or(s.obstacle(a), k.obstacle)
+}
+
+// closeBorrowedPorts closes the connections that only the holder can serve; see sources.
+func (s *Service) closeBorrowedPorts(a *address) {
+	if len(a.borrowedPorts) == 0 || (!a.kept.isYoung() && a.kept.hasClosedBorrowed) {
+		return
+	}
+	a.kept.hasClosedBorrowed = true
+	numClosed := 0
+	s.balancer.CloseClients(func(c lb.Client) bool {
+		matches := c.Local.Addr() == a.addr && a.borrowedPorts[c.Local.Port()]
+		if matches {
+			numClosed++
+		}
+		return matches
+	})
+	if numClosed > 0 && a.closeReason == "" {
+		a.closeReason = `on some ports, "proxy_bind" uses an address whose packets only the holder receives`
+		s.logf(errorlog.Error, a, "the move closes %d connections: %s", numClosed, a.closeReason)
+	}
 }
 
 func (s *Service) hasLocalClients(a *address) bool {
@@ -184,90 +234,4 @@ func (s *Service) takeCensus(maxAge time.Duration) map[netip.Addr]int {
 func (s *Service) closeConnections(a *address) {
 	a.kept.cancelClosing()
 	s.balancer.DrainIPs([]netip.Addr{a.addr}, true)()
-}
-
-// closeWebSocketsIfDue closes the WebSockets during the last quarter of the time limit, and leaves their clients time to answer.
-func (s *Service) closeWebSocketsIfDue(a *address) {
-	quarter := s.limit.EndsAt.Sub(s.limit.BeganAt) / 4
-	left := time.Until(s.limit.EndsAt)
-	if s.limit.EndsAt.IsZero() || left > quarter || a.kept.stopClosing != nil {
-		return
-	}
-	ctx, cancel := context.WithCancel(s.ctx)
-	a.kept.stopClosing = cancel
-	s.calls.Go(func() {
-		defer s.env.Tasks.Recover("packet steering")
-		s.balancer.CloseWebSockets(ctx, []netip.Addr{a.addr}, max(0, left-min(quarter/5, time.Second)))
-	})
-}
-
-// keepLimit is the time limit of a drain or a shutdown. The zero value means that there is none.
-type keepLimit struct {
-	BeganAt time.Time `json:"began_at,omitzero"`
-	EndsAt  time.Time `json:"ends_at,omitzero"`
-}
-
-func limitFromNow(d time.Duration) keepLimit {
-	return keepLimit{BeganAt: time.Now(), EndsAt: time.Now().Add(d)}
-}
-
-func (l keepLimit) hasExpired() bool { return !l.EndsAt.IsZero() && !time.Now().Before(l.EndsAt) }
-
-// setLimit replaces the time limit. s.mu must be held.
-func (s *Service) setLimit(limit keepLimit) {
-	s.limit = limit
-	for _, a := range s.addresses {
-		a.kept.cancelClosing()
-	}
-	s.takeSnapshot()
-	s.wakeLoop()
-}
-
-// SetDrained starts the default time limit of a drain, or ends the limit. s may be nil.
-func (s *Service) SetDrained(on bool) {
-	if s == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.isStopping:
-	case !on:
-		s.setLimit(keepLimit{})
-	case s.limit.EndsAt.IsZero():
-		for _, a := range s.addresses {
-			a.closeReason = "" // that of an earlier move
-		}
-		s.setLimit(limitFromNow(DefaultKeepLimit))
-	}
-}
-
-// AwaitKeptConnections waits in a graceful shutdown until other nodes no longer pass packets to this one, for at most limit. The node
-// must have released its virtual IPs. s may be nil.
-func (s *Service) AwaitKeptConnections(cancel <-chan struct{}, limit time.Duration) {
-	if s == nil {
-		return
-	}
-	s.locked(func() {
-		s.isStopping = true
-		if left := time.Until(s.limit.EndsAt); left <= 0 || left > limit {
-			s.setLimit(limitFromNow(limit))
-		}
-		s.update()
-	})
-	for s.hasKeptConnections() {
-		select {
-		case <-cancel:
-			return
-		case <-time.After(promptInterval / 2):
-		}
-	}
-}
-
-func (s *Service) hasKeptConnections() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ctx != nil && slices.ContainsFunc(s.addresses, func(a *address) bool {
-		return a.kept != nil && (!a.isRouted || !s.limit.hasExpired())
-	})
 }

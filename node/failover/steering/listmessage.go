@@ -28,38 +28,59 @@ func (k flowKey) flow() netif.Flow {
 
 // listMessage changes the copy of a node's connections of one address. Numbers are big-endian:
 //
-//	1        listVersion
+//	1        the version
 //	8        the sequence number; 1 begins a new list
+//	8        nodeOffers.Origin, if the message has version 2 and begins a list
 //	1        the length of an IP address: 4 or 16
 //	4 or 16  the address
 //
-// Each change has a byte that is 1 for a new connection and 0 for one that has ended, the client's address and port, and the local port.
+// Each change has a byte with a flowState, the client's address and port, and the local port.
 type listMessage struct {
+	version  byte
 	sequence uint64
+	origin   uint64
 	addr     netip.Addr
 	changes  []listChange
 }
 
 type listChange struct {
-	key    flowKey
-	isOpen bool
+	key   flowKey
+	state flowState
 }
 
+type flowState byte
+
 const (
-	listVersion   = 1
-	listHeaderLen = 10
+	flowEnded flowState = iota
+	flowShort           // it is idle, or has a request that has just begun
+	flowLong            // it has a tunnel, a session or a request that has lasted; since version 2
 )
+
+const (
+	listVersion = 2
+	// COMPAT(0.3.0): a node of 0.3.0 sends and accepts only this version.
+	oldListVersion = 1
+)
+
+func (m *listMessage) lastState() flowState {
+	if m.version == oldListVersion {
+		return flowShort
+	}
+	return flowLong
+}
+
+func (m *listMessage) hasOrigin() bool { return m.version != oldListVersion && m.sequence == 1 }
 
 func (m *listMessage) encode() []byte {
 	addrLen := m.addr.BitLen() / 8
-	b := binary.BigEndian.AppendUint64([]byte{listVersion}, m.sequence)
+	b := binary.BigEndian.AppendUint64([]byte{m.version}, m.sequence)
+	if m.hasOrigin() {
+		b = binary.BigEndian.AppendUint64(b, m.origin)
+	}
 	b = append(append(b, byte(addrLen)), m.addr.AsSlice()...)
 	for _, c := range m.changes {
-		var state byte
-		if c.isOpen {
-			state = 1
-		}
-		b = append(append(b, state), c.key.client[16-addrLen:]...)
+		b = append(b, byte(min(c.state, m.lastState())))
+		b = append(b, c.key.client[16-addrLen:]...)
 		b = binary.BigEndian.AppendUint16(b, c.key.clientPort)
 		b = binary.BigEndian.AppendUint16(b, c.key.port)
 	}
@@ -68,27 +89,47 @@ func (m *listMessage) encode() []byte {
 
 var errMalformedList = errors.New("malformed list of connections, or one of a newer version")
 
+// decodeHeader returns the bytes from the length of the address on.
+func (m *listMessage) decodeHeader(b []byte) (rest []byte, ok bool) {
+	const numberLen = 8
+	if len(b) <= 1+numberLen || (b[0] != oldListVersion && b[0] != listVersion) {
+		return nil, false
+	}
+	m.version = b[0]
+	m.sequence = binary.BigEndian.Uint64(b[1:])
+	rest = b[1+numberLen:]
+	if !m.hasOrigin() {
+		return rest, true
+	}
+	if len(rest) <= numberLen {
+		return nil, false
+	}
+	m.origin = binary.BigEndian.Uint64(rest)
+	return rest[numberLen:], true
+}
+
 func decodeListMessage(b []byte) (m listMessage, err error) {
-	if len(b) < listHeaderLen || b[0] != listVersion {
+	b, ok := m.decodeHeader(b)
+	if !ok {
 		return m, errMalformedList
 	}
-	m.sequence = binary.BigEndian.Uint64(b[1:])
-	addrLen := int(b[listHeaderLen-1])
+	addrLen := int(b[0])
 	changeLen := 1 + addrLen + 4
-	b = b[listHeaderLen:]
+	b = b[1:]
 	var isAddr bool
 	m.addr, isAddr = netip.AddrFromSlice(b[:min(addrLen, len(b))])
 	if !isAddr || len(b) < addrLen || (len(b)-addrLen)%changeLen != 0 {
 		return m, errMalformedList
 	}
 	for change := range slices.Chunk(b[addrLen:], changeLen) {
-		if change[0] > 1 {
+		state := flowState(change[0])
+		if state > m.lastState() {
 			return m, errMalformedList
 		}
 		client, _ := netip.AddrFromSlice(change[1 : 1+addrLen]) // the length is valid
 		ports := change[1+addrLen:]
 		key := flowKey{client: client.As16(), clientPort: binary.BigEndian.Uint16(ports), port: binary.BigEndian.Uint16(ports[2:])}
-		m.changes = append(m.changes, listChange{key: key, isOpen: change[0] == 1})
+		m.changes = append(m.changes, listChange{key: key, state: state})
 	}
 	return m, nil
 }

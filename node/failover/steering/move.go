@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -34,7 +35,8 @@ func (s *Service) Keep(ctx context.Context, successors map[netip.Addr]string) (k
 	case <-ctx.Done():
 		select {
 		case kept = <-result:
-		case <-time.After(verifyTimeout): // the privileged process hangs
+		case <-time.After(verifyTimeout): // the privileged process hangs, and the connections may go on when it returns
+			kept = slices.DeleteFunc(slices.Collect(maps.Keys(successors)), func(addr netip.Addr) bool { return !s.CanKeep(addr) })
 		}
 	}
 	return kept
@@ -43,21 +45,26 @@ func (s *Service) Keep(ctx context.Context, successors map[netip.Addr]string) (k
 // move is the preparation of one address for its release.
 type move struct {
 	*address
-	successorID string
-	beganAt     time.Time
-	agreedAt    time.Time // when the successor had this node's offer
+	successorID  string
+	beganAt      time.Time
+	agreedAt     time.Time // when the successor had this node's offer
+	isUnanswered bool      // a call of the successor has failed
 }
 
 func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]string) (kept []netip.Addr) {
 	var pending []*move
-	s.locked(func() { pending = s.beginMoves(successors) })
+	s.locked(func() { pending, kept = s.beginMoves(ctx, successors) })
 	successorAddrs := map[netip.Addr]netip.Addr{}
 	for len(pending) > 0 {
 		s.locked(func() {
 			s.update()
 			pending = slices.DeleteFunc(pending, func(m *move) bool {
-				isVerified, reason := s.checkMove(m, ctx.Err() != nil)
+				isVerified, reason := s.checkMove(m)
+				isInDoubt := !isVerified && (ctx.Err() != nil || m.isUnanswered)
 				switch {
+				case isInDoubt:
+					kept = append(kept, m.addr)
+					s.keepUnverified(m)
 				case isVerified:
 					kept = append(kept, m.addr)
 					successorAddrs[m.addr] = m.paths[m.successorID].Addr
@@ -65,7 +72,7 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 				case reason != "":
 					s.refuseMove(m.address, reason)
 				}
-				return isVerified || reason != ""
+				return isVerified || isInDoubt || reason != ""
 			})
 		})
 		if len(pending) > 0 {
@@ -76,6 +83,15 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 	s.closeClientsOn(successorAddrs)
 	s.wakeLoop()
 	return kept
+}
+
+// keepUnverified keeps the connections of a move whose successor has not confirmed it, like those of an address that was lost.
+func (s *Service) keepUnverified(m *move) {
+	if m.kept != nil {
+		m.kept.IsUnplanned = true
+	}
+	s.logf(errorlog.Warn, m.address, "node %s has not confirmed that it will pass on the packets of this node's connections",
+		s.peer(m.successorID).name)
 }
 
 // markReleased starts the period in which new clients may still arrive.
@@ -99,15 +115,20 @@ func (s *Service) closeClientsOn(successorAddrs map[netip.Addr]netip.Addr) {
 	})
 }
 
-func (s *Service) beginMoves(successors map[netip.Addr]string) (moves []*move) {
+// beginMoves returns the moves to prepare, or the addresses that are kept without that, because it is too late.
+func (s *Service) beginMoves(ctx context.Context, successors map[netip.Addr]string) (moves []*move, kept []netip.Addr) {
 	f := s.observe()
-	if s.ctx == nil || f.isImpaired() {
-		return nil
+	if s.ctx == nil {
+		return nil, nil
 	}
 	released := slices.DeleteFunc(slices.Clone(s.addresses), func(a *address) bool { return successors[a.addr] == "" })
 	obstacles := s.findObstacles(released, &f)
 	for _, a := range released {
 		id := successors[a.addr]
+		if ctx.Err() != nil {
+			kept = append(kept, a.addr)
+			continue
+		}
 		if reason := cmp.Or(s.obstacle(a), obstacles[a.addr]); reason != "" {
 			s.refuseMove(a, reason)
 			continue
@@ -116,10 +137,11 @@ func (s *Service) beginMoves(successors map[netip.Addr]string) (moves []*move) {
 		a.err = nil
 		s.beginKeeping(a, &f)
 		a.kept.successorID = id
+		a.kept.hasFoundObstacles = true
 		s.peer(id).attemptedAt = time.Time{}
 		moves = append(moves, &move{address: a, successorID: id, beganAt: time.Now()})
 	}
-	return moves
+	return moves, kept
 }
 
 // findObstacles returns why the kernel's state rules out keeping the connections of some addresses.
@@ -137,7 +159,7 @@ func (s *Service) findObstacles(addresses []*address, f *facts) map[netip.Addr]s
 }
 
 // checkMove reports whether the successor passes packets on, or why it will not. With neither result, the check must be repeated.
-func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason string) {
+func (s *Service) checkMove(m *move) (isVerified bool, reason string) {
 	p := s.peer(m.successorID)
 	hasCalled := !p.attemptedAt.Before(m.beganAt)
 	hasResponded := hasCalled && p.err == nil
@@ -148,20 +170,19 @@ func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason str
 	case m.kept == nil || s.ctx == nil:
 		return false, "this node has stopped passing on packets"
 	case hasCalled && p.err != nil && !p.hasTimedOut:
-		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
+		m.isUnanswered = true
 	case hasResponded && m.checkOffer(&theirs) != "":
 		return false, fmt.Sprintf("node %s %s", p.name, m.checkOffer(&theirs))
 	case hasResponded && m.hasHook && m.kept.HadRoute && !theirs.HasRoute:
 		return false, fmt.Sprintf(`node %s has no default route, so the "run=" program may remove that of this node`, p.name)
 	case hasResponded && m.paths[m.successorID].works():
 		return true, ""
+	case m.failing.Holds(): // this node's probes cannot return yet
 	case hasResponded && m.agreedAt.IsZero():
 		m.agreedAt = time.Now()
 		m.paths[m.successorID].restart() // no probe could return until now
-	case hasResponded && (time.Since(m.agreedAt) > verifyTimeout || isTimeUp):
+	case hasResponded && time.Since(m.agreedAt) > verifyTimeout:
 		return false, describeBrokenPath(p.name)
-	case isTimeUp:
-		return false, fmt.Sprintf("node %s has not responded within %v", p.name, time.Since(m.beganAt).Round(100*time.Millisecond))
 	}
 	return false, ""
 }

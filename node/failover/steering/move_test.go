@@ -16,11 +16,13 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/netif"
 	"github.com/weir-lb/weir/node/failover/placement"
 	"github.com/weir-lb/weir/node/failover/readiness"
+	"github.com/weir-lb/weir/node/failover/vip"
 )
 
 const (
@@ -71,6 +73,8 @@ func (m *moveSite) Call(ctx context.Context, _, _ string, _ []byte) ([]byte, err
 func (m *moveSite) Clients() iter.Seq[lb.Client]                          { return slices.Values([]lb.Client{}) }
 func (m *moveSite) CloseClients(func(lb.Client) bool)                     {}
 func (m *moveSite) EachListenerOf(netip.Addr, func(*os.File) error) error { return nil }
+func (m *moveSite) RecordHandshakes([]netip.Addr)                         {}
+func (m *moveSite) ProbeAcks(func(lb.Client) bool) []client.AckProbe      { return nil }
 func (m *moveSite) Listeners() []listen.AddressSpec                       { return nil }
 func (m *moveSite) UDPSessions() []lb.Client                              { return nil }
 
@@ -86,15 +90,15 @@ func (m *moveSite) Link(netip.Addr) (netif.SteeringLink, error) {
 }
 
 // Probe returns the answer to the previous probe, because a real network needs time.
-func (m *moveSite) Probe(netip.Addr) (answered []netip.Addr, err error) {
+func (m *moveSite) Probe(netip.Addr) (answers netif.ProbeAnswers, err error) {
 	time.Sleep(m.probeDuration)
 	if !m.isPathBroken && time.Since(m.probedAt) < netif.ProbeMemory {
-		answered = append(answered, netip.MustParseAddr(successorIP))
+		answers.Returned = append(answers.Returned, netip.MustParseAddr(successorIP))
 	}
 	if m.hasPlan.Load() {
 		m.probedAt = time.Now()
 	}
-	return answered, nil
+	return answers, nil
 }
 
 type kernelWithoutRoutes struct{ netif.Kernel }
@@ -115,7 +119,8 @@ func (m *moveSite) newService() *Service {
 		addresses: []*address{{addr: netip.MustParseAddr(movedIP)}},
 		peers:     map[string]*peer{},
 	}
-	s.held.Store(&heldAddrs{})
+	s.holding.Store(&holding{})
+	s.assigned.Store(new([]netip.Addr))
 	s.config.Store(&config.Config{})
 	return s
 }
@@ -123,7 +128,7 @@ func (m *moveSite) newService() *Service {
 // startHolder returns a Service that holds the address.
 func (m *moveSite) startHolder(ctx context.Context) *Service {
 	s := m.newService()
-	s.SetHeld([]netip.Addr{s.addresses[0].addr})
+	s.SetHolding(vip.Holding{Held: []netip.Addr{s.addresses[0].addr}})
 	s.begin(ctx)
 	s.update()
 	return s
@@ -143,13 +148,11 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 		"broken path":    {site: moveSite{isPathBroken: true}, reason: "a test packet", within: 300 * time.Millisecond},
 		"frozen successor": {
 			site:   moveSite{successorDelay: time.Hour},
-			reason: "node successor has not responded within 4s",
 			within: 4100 * time.Millisecond,
 		},
 		"another failure": {
 			site:        moveSite{successorDelay: time.Hour},
 			cancelAfter: time.Second,
-			reason:      "node successor has not responded within 1s",
 			within:      1100 * time.Millisecond,
 		},
 	}

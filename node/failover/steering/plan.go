@@ -21,6 +21,7 @@ type offer struct {
 	IsActive    bool `json:"active,omitempty"`      // it may have connections whose packets arrive elsewhere
 	IsNew       bool `json:"new,omitempty"`         // it has had no connections yet, and may not know all nodes
 	Holds       bool `json:"holds,omitempty"`       // it holds the virtual IP
+	HoldsLong   bool `json:"holds_long,omitempty"`  // it also has long connections, and keeps them if it loses the address
 	Distributes bool `json:"distributes,omitempty"` // it has "distribute"
 	Serves      bool `json:"serves,omitempty"`      // it takes a share of the new connections
 	HasRoute    bool `json:"has_route,omitempty"`   // it has a default route
@@ -43,6 +44,14 @@ func (l *portLists) of(protocol netif.Protocol) *[]uint16 {
 		return &l.QUIC
 	}
 	return &l.TCP
+}
+
+// without returns a copy that lacks some ports.
+func (l *portLists) without(ports map[uint16]bool) portLists {
+	filter := func(list []uint16) []uint16 {
+		return slices.DeleteFunc(slices.Clone(list), func(port uint16) bool { return ports[port] })
+	}
+	return portLists{TCP: filter(l.TCP), UDP: filter(l.UDP), QUIC: filter(l.QUIC)}
 }
 
 func (l *portLists) has(protocol netif.Protocol, port uint16) bool {
@@ -75,9 +84,11 @@ func portsOf(addr netip.Addr, listeners []listen.AddressSpec) (lists portLists) 
 // neighbor is a peer in the same subnet.
 type neighbor struct {
 	offer
-	isSilent     bool // its path has failed for so long that its connections count as lost
+	isSilent     bool // see address.isSilent
 	isReachable  bool // its path is verified, and works now
 	isResponsive bool // its process responds
+	isAwaited    bool // see netif.SteeringPeer
+	isPresent    bool // its machine answers, even if it is silent
 }
 
 // makePlan returns where the packets of an address go. Nodes that have the same offers and working paths choose the same servers.
@@ -86,12 +97,12 @@ func makePlan(own *offer, neighbors []neighbor) netif.SteeringPlan {
 	slices.SortFunc(neighbors, func(a, b neighbor) int { return a.NodeAddr.Compare(b.NodeAddr) })
 	for _, n := range neighbors {
 		ids := n.QUICIDs[:min(len(n.QUICIDs), netif.MaxQUICIDsPerNode)]
-		plan.Peers = append(plan.Peers, netif.SteeringPeer{Addr: n.NodeAddr, MAC: n.MAC, QUICIDs: ids})
+		plan.Peers = append(plan.Peers, netif.SteeringPeer{Addr: n.NodeAddr, MAC: n.MAC, QUICIDs: ids, IsAwaited: n.isAwaited})
 	}
 	for _, protocol := range []netif.Protocol{netif.TCP, netif.UDP, netif.QUIC} {
 		for _, port := range *own.Ports.of(protocol) {
 			withPort := slices.DeleteFunc(slices.Clone(neighbors), func(n neighbor) bool { return !n.Ports.has(protocol, port) })
-			addPort(&plan, netif.PortGroup{Protocol: protocol, Servers: serversOf(own, withPort), Search: searchOf(withPort)}, port)
+			addPort(&plan, netif.PortGroup{Protocol: protocol, Servers: serversOf(own, withPort), Search: searchOf(protocol, withPort)}, port)
 		}
 	}
 	return plan
@@ -133,9 +144,11 @@ func serversOf(own *offer, neighbors []neighbor) (servers []netip.Addr) {
 }
 
 // searchOf returns the peers that may have older connections. One that is not verified yet counts, because it may have verified the path.
-func searchOf(neighbors []neighbor) (search []netip.Addr) {
+// A QUIC packet names its node, so one that has only stalled holds up no other.
+func searchOf(protocol netif.Protocol, neighbors []neighbor) (search []netip.Addr) {
 	for _, n := range neighbors {
-		if n.IsActive && !n.IsNew && !n.isSilent {
+		isVisited := !n.isSilent || (protocol == netif.QUIC && n.isPresent)
+		if n.IsActive && !n.IsNew && isVisited {
 			search = append(search, n.NodeAddr)
 		}
 	}

@@ -1,24 +1,19 @@
 package steering
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/failover/netif"
-	"github.com/weir-lb/weir/node/transport"
 )
 
-const (
-	// listSilence is how long the owner of a list must have sent nothing before its connections count as lost.
-	listSilence = 3 * publishInterval
-	// listLifetime is how long a list waits for this node to get the address.
-	listLifetime = 30 * time.Second
+// rpcLostConnections takes a listMessage with connections that the caller has reset, although the reset may not reach their clients.
+const rpcLostConnections = "lost-connections"
 
+const (
 	promptInterval = 100 * time.Millisecond
 	// promptsPerInterval stays below netif.MaxPromptsPerSec, however the intervals fall into seconds.
 	promptsPerInterval = 2000
@@ -33,57 +28,6 @@ func promptDelays(isRouted bool) []time.Duration {
 	return []time.Duration{time.Second, 2 * time.Second}
 }
 
-// connectionList is the copy of another node's long connections.
-type connectionList struct {
-	connections map[flowKey]struct{}
-	ownerName   string
-	sequence    uint64
-	receivedAt  time.Time
-}
-
-func (s *Service) handleConnections(ctx context.Context, body []byte) ([]byte, error) {
-	m, err := decodeListMessage(body)
-	if err != nil {
-		return nil, err
-	}
-	a := s.findAddress(m.addr)
-	if a == nil {
-		return nil, errors.New("the node does not keep the connections of this address")
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(a.lists) == 0 {
-		a.lists = map[string]*connectionList{}
-		s.wakeLoop()
-	}
-	return nil, a.updateList(transport.CallerID(ctx), &m)
-}
-
-func (a *address) updateList(ownerID string, m *listMessage) error {
-	list := a.lists[ownerID]
-	if m.sequence == 1 {
-		list = &connectionList{connections: map[flowKey]struct{}{}}
-	}
-	if list == nil || m.sequence != list.sequence+1 {
-		return errors.New("the node lacks an earlier part of the list")
-	}
-	list.sequence = m.sequence
-	list.receivedAt = time.Now()
-	for _, c := range m.changes {
-		switch {
-		case !c.isOpen:
-			delete(list.connections, c.key)
-		case len(list.connections) < maxListedConnections+maxChangesPerInterval: // the ended ones may follow later
-			list.connections[c.key] = struct{}{}
-		}
-	}
-	a.lists[ownerID] = list
-	if len(list.connections) == 0 {
-		delete(a.lists, ownerID)
-	}
-	return nil
-}
-
 // promptJob prompts the clients of one list.
 type promptJob struct {
 	connections []netif.Flow
@@ -93,30 +37,51 @@ type promptJob struct {
 	hasFailed   bool
 }
 
-// findLostConnections begins to prompt the clients of each list whose packets this node gets, but cannot pass on.
-func (s *Service) findLostConnections(a *address) {
-	getsPackets := a.holds() || (a.isRouted && a.serves)
-	for id, list := range a.lists {
-		silence := time.Since(list.receivedAt)
-		if silence > listLifetime {
-			delete(a.lists, id)
+func (a *address) addPrompts(connections []netif.Flow) {
+	a.prompts = append(a.prompts, &promptJob{connections: connections, delays: promptDelays(a.isRouted)})
+}
+
+// selectOwnFlows removes the connections that do not lead to one of this node's TCP ports.
+func (a *address) selectOwnFlows(flows []netif.Flow) []netif.Flow {
+	return slices.DeleteFunc(flows, func(f netif.Flow) bool { return !f.IsValidFor(a.addr) || !a.ports.has(netif.TCP, f.Port) })
+}
+
+// reportLostConnections asks a peer to prompt the clients of connections.
+func (s *Service) reportLostConnections(a *address, id string, flows []netif.Flow) {
+	parent := s.ctx
+	s.calls.Go(func() {
+		defer s.env.Tasks.Recover("packet steering")
+		for chunk := range slices.Chunk(flows, maxChangesPerInterval) {
+			m := listMessage{version: listVersion, addr: a.addr}
+			for _, f := range chunk {
+				m.changes = append(m.changes, listChange{key: keyOf(f)})
+			}
+			ctx, cancel := context.WithTimeout(parent, 2*callTimeout)
+			_, err := s.cluster.Call(ctx, id, rpcLostConnections, m.encode())
+			cancel()
+			if err != nil { // the clients then notice when they send
+				return
+			}
 		}
-		owner := s.peer(id)
-		if owner.isAlive {
-			list.ownerName = owner.name
-		}
-		isSearched := owner.offerFor(a.addr).IsActive && a.paths[id] != nil && !owner.isSilent(a.paths[id])
-		if !getsPackets || isSearched || silence < listSilence || silence > listLifetime {
-			continue
-		}
-		delete(a.lists, id)
-		job := &promptJob{delays: promptDelays(a.isRouted)}
-		for key := range maps.Keys(list.connections) {
-			job.connections = append(job.connections, key.flow())
-		}
-		a.prompts = append(a.prompts, job)
-		s.logf(errorlog.Notice, a, "prompting the clients of %d connections that node %s has lost", len(job.connections), cmp.Or(list.ownerName, id))
+	})
+}
+
+func (s *Service) handleLostConnections(_ context.Context, body []byte) ([]byte, error) {
+	m, a, err := s.decodeListFor(body)
+	if err != nil {
+		return nil, err
 	}
+	var flows []netif.Flow
+	for _, c := range m.changes {
+		flows = append(flows, c.key.flow())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a.getsClients() {
+		a.addPrompts(flows)
+		s.wakeLoop()
+	}
+	return nil, nil
 }
 
 // sendPrompts sends the next batch of prompts. The first round of each job has priority over repetitions.
@@ -140,15 +105,16 @@ func (s *Service) sendPrompts(a *address) {
 	}
 	end := min(job.next+s.promptsLeft, len(job.connections))
 	s.promptsLeft -= end - job.next
-	batch := slices.DeleteFunc(slices.Clone(job.connections[job.next:end]), func(f netif.Flow) bool {
-		return !f.IsValidFor(a.addr) || !a.ports.has(netif.TCP, f.Port)
-	})
+	batch := a.selectOwnFlows(slices.Clone(job.connections[job.next:end]))
 	err := a.err
 	if err == nil {
 		err = s.openSteerer()
 	}
 	if err == nil && len(batch) > 0 {
 		err = s.steerer.Prompt(a.addr, batch)
+	}
+	if errors.Is(err, netif.ErrBusy) {
+		return
 	}
 	if err != nil && !job.hasFailed {
 		job.hasFailed = true

@@ -5,10 +5,12 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/node/failover/netif"
 	"github.com/weir-lb/weir/node/failover/placement"
 )
@@ -29,6 +31,8 @@ const (
 	recipientRetryInterval = 5 * time.Second
 	// oldProcessScanInterval is the time between two looks at the connections of old processes.
 	oldProcessScanInterval = 2 * time.Second
+	// longMemory is how long a node counts as having long connections after the last one has ended.
+	longMemory = time.Minute
 )
 
 // listPublisher sends the connections of one address.
@@ -36,7 +40,9 @@ type listPublisher struct {
 	addr        netip.Addr
 	connections map[flowKey]listedConnection
 	round       uint32
+	roundAt     time.Time
 	recipients  [numRecipients]recipient
+	hadLongAt   time.Time
 
 	ofOldProcesses map[flowKey]bool // nil until they have been read
 	scannedAt      time.Time
@@ -44,7 +50,9 @@ type listPublisher struct {
 
 type listedConnection struct {
 	seenInRound uint32
-	isSent      [numRecipients]bool
+	work        client.Work // in that round
+	state       flowState
+	sent        [numRecipients]flowState
 }
 
 // recipient is a node that has a copy of the list.
@@ -55,6 +63,7 @@ type recipient struct {
 	result   chan error
 	failures int
 	failedAt time.Time
+	isOld    bool // COMPAT(0.3.0): it has refused listVersion
 }
 
 func (s *Service) publishConnections(ctx context.Context) {
@@ -66,6 +75,7 @@ func (s *Service) publishConnections(ctx context.Context) {
 		served := s.snapshot.Load().served
 		maps.DeleteFunc(publishers, func(addr netip.Addr, _ *listPublisher) bool { return served[addr] == nil })
 		if len(served) == 0 {
+			s.noteLongConnections(publishers)
 			continue
 		}
 		for addr := range served {
@@ -73,8 +83,10 @@ func (s *Service) publishConnections(ctx context.Context) {
 				publishers[addr] = &listPublisher{addr: addr, connections: map[flowKey]listedConnection{}}
 			}
 			publishers[addr].round++
+			publishers[addr].roundAt = time.Now()
 		}
 		s.listConnections(publishers)
+		s.noteLongConnections(publishers)
 		budgets := map[string]int{}
 		for addr, p := range publishers {
 			if len(p.connections) == 0 {
@@ -83,6 +95,7 @@ func (s *Service) publishConnections(ctx context.Context) {
 			p.setRecipients(s.recipientsOf(addr, served[addr]))
 			for i := range p.recipients {
 				if message := p.nextMessage(i, budgets); message != nil {
+					message.origin = s.origin.Load()
 					s.sendList(ctx, &calls, &p.recipients[i], message)
 				}
 			}
@@ -91,15 +104,26 @@ func (s *Service) publishConnections(ctx context.Context) {
 	}
 }
 
+func (s *Service) noteLongConnections(publishers map[netip.Addr]*listPublisher) {
+	for _, a := range s.addresses {
+		p := publishers[a.addr]
+		hasLong := p != nil && time.Since(p.hadLongAt) < longMemory
+		if hadLong := a.hasLong.Swap(hasLong); hadLong != hasLong {
+			s.wakeLoop()
+		}
+	}
+}
+
 func (s *Service) listConnections(publishers map[netip.Addr]*listPublisher) {
 	acceptedBefore := time.Now().Add(-minListedAge)
 	for c := range s.balancer.Clients() {
-		if c.IsUDP || c.Start.After(acceptedBefore) {
-			continue
-		}
 		flow := netif.Flow{Client: c.Remote, Port: c.Local.Port()}
-		if p := publishers[c.Local.Addr()]; p != nil && flow.IsValidFor(p.addr) {
-			p.see(keyOf(flow))
+		switch p := publishers[c.Local.Addr()]; {
+		case p == nil || c.Start.After(acceptedBefore):
+		case c.IsUDP:
+			p.hadLongAt = p.roundAt
+		case flow.IsValidFor(p.addr):
+			p.see(keyOf(flow), c.Work)
 		}
 	}
 	hasOldProcesses := s.opts.HasOldProcesses()
@@ -112,7 +136,9 @@ func (s *Service) listConnections(publishers map[netip.Addr]*listPublisher) {
 			s.scanOldProcesses(p)
 		}
 		for key := range p.ofOldProcesses {
-			p.see(key)
+			if p.connections[key].seenInRound != p.round {
+				p.see(key, client.FirstWork) // an old process keeps few idle connections for long
+			}
 		}
 	}
 }
@@ -136,12 +162,20 @@ func (s *Service) scanOldProcesses(p *listPublisher) {
 	p.scannedAt = time.Now()
 }
 
-func (p *listPublisher) see(key flowKey) {
+// see lists a connection that is older than minListedAge. It is long if its work has lasted for that time, or since the last round.
+func (p *listPublisher) see(key flowKey, work client.Work) {
 	c, isListed := p.connections[key]
-	if isListed || len(p.connections) < maxListedConnections {
-		c.seenInRound = p.round
-		p.connections[key] = c
+	if !isListed && len(p.connections) >= maxListedConnections {
+		return
 	}
+	c.state = flowShort
+	if work == client.FirstWork || (work != client.NoWork && work == c.work) {
+		c.state = flowLong
+		p.hadLongAt = p.roundAt
+	}
+	c.work = work
+	c.seenInRound = p.round
+	p.connections[key] = c
 }
 
 // recipientsOf returns the nodes that get the packets of an address if this one crashes, and then the first of them too.
@@ -183,8 +217,8 @@ func (p *listPublisher) forgetCopy(i int) {
 	p.recipients[i].sequence = 0
 	p.recipients[i].length = 0
 	for key, c := range p.connections {
-		if c.isSent[i] {
-			c.isSent[i] = false
+		if c.sent[i] != flowEnded {
+			c.sent[i] = flowEnded
 			p.connections[key] = c
 		}
 	}
@@ -201,6 +235,10 @@ func (p *listPublisher) isReady(i int) bool {
 			break
 		}
 		r.failures++
+		r.isOld = strings.Contains(err.Error(), errMalformedList.Error())
+		if r.isOld {
+			r.failures = 0
+		}
 		r.failedAt = time.Now()
 		p.forgetCopy(i)
 	default:
@@ -214,20 +252,31 @@ func (p *listPublisher) nextMessage(i int, budgets map[string]int) *listMessage 
 		return nil
 	}
 	r := &p.recipients[i]
-	m := &listMessage{addr: p.addr}
+	m := &listMessage{version: listVersion, addr: p.addr}
+	if r.isOld {
+		m.version = oldListVersion
+	}
 	for key, c := range p.connections {
-		isOpen := c.seenInRound == p.round
-		if isOpen == c.isSent[i] {
+		state := c.state
+		if c.seenInRound != p.round {
+			state = flowEnded
+		}
+		if state == c.sent[i] {
 			continue
 		}
 		if budgets[r.id] == maxChangesPerInterval {
 			break
 		}
 		budgets[r.id]++
-		c.isSent[i] = isOpen
+		switch flowEnded {
+		case c.sent[i]:
+			r.length++
+		case state:
+			r.length--
+		}
+		c.sent[i] = state
 		p.connections[key] = c
-		m.changes = append(m.changes, listChange{key: key, isOpen: isOpen})
-		r.length += map[bool]int{true: 1, false: -1}[isOpen]
+		m.changes = append(m.changes, listChange{key: key, state: state})
 	}
 	if r.length == 0 && len(m.changes) == 0 {
 		return nil
@@ -242,7 +291,7 @@ func (p *listPublisher) nextMessage(i int, budgets map[string]int) *listMessage 
 
 func (p *listPublisher) dropEnded() {
 	maps.DeleteFunc(p.connections, func(_ flowKey, c listedConnection) bool {
-		return c.seenInRound != p.round && c.isSent == [numRecipients]bool{}
+		return c.seenInRound != p.round && c.sent == [numRecipients]flowState{}
 	})
 }
 

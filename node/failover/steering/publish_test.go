@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/node/failover/netif"
 )
 
@@ -37,7 +38,7 @@ func (p *listPair) key(i int) flowKey {
 func (p *listPair) round(first, end int, isLost bool) (size int) {
 	p.publisher.round++
 	for i := first; i < end; i++ {
-		p.publisher.see(p.key(i))
+		p.publisher.see(p.key(i), client.NoWork)
 	}
 	m := p.publisher.nextMessage(0, map[string]int{})
 	p.publisher.dropEnded()
@@ -119,7 +120,10 @@ func TestListTrafficIsBounded(t *testing.T) {
 func FuzzListMessage(f *testing.F) {
 	for _, addr := range []string{"10.0.0.200", "2001:db8::1"} {
 		key := keyOf(netif.Flow{Client: netip.AddrPortFrom(netip.MustParseAddr(addr).Next(), 1000), Port: 80})
-		f.Add((&listMessage{sequence: 1, addr: netip.MustParseAddr(addr), changes: []listChange{{key: key, isOpen: true}, {key: key}}}).encode())
+		changes := []listChange{{key: key, state: flowLong}, {key: key}}
+		for _, version := range []byte{oldListVersion, listVersion} {
+			f.Add((&listMessage{version: version, sequence: 1, addr: netip.MustParseAddr(addr), changes: changes}).encode())
+		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if m, err := decodeListMessage(b); err == nil && !bytes.Equal(m.encode(), b) {

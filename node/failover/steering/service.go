@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"os"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/failover/netif"
@@ -48,6 +50,10 @@ type Balancer interface {
 	CloseClients(matches func(lb.Client) bool)
 	CloseWebSockets(ctx context.Context, addrs []netip.Addr, period time.Duration)
 	DrainIPs(addrs []netip.Addr, lost bool) (removed func())
+	Handshakes(addr netip.Addr) []client.Handshake
+	ProbeAcks(matches func(lb.Client) bool) []client.AckProbe
+	RecordHandshakes(addrs []netip.Addr)
+	SetLeftAddrs(addrs []netip.Addr)
 	EachListenerOf(addr netip.Addr, do func(*os.File) error) error
 	Listeners() []listen.AddressSpec
 	QUICIDs() []uint32
@@ -75,30 +81,34 @@ type Service struct {
 	selfID   string
 
 	wake       chan struct{}
-	held       atomic.Pointer[heldAddrs]
+	holding    atomic.Pointer[holding]
+	assigned   atomic.Pointer[[]netip.Addr]
+	origin     atomic.Uint64 // see nodeOffers
 	config     atomic.Pointer[config.Config]
 	snapshot   atomic.Pointer[snapshot]
 	isPrepared atomic.Bool // see IsPrepared
 	calls      sync.WaitGroup
 
-	mu          task.SlowMutex  // held during calls of the Steerer
-	ctx         context.Context // nil unless the loop is running
-	beganAt     time.Time       // of the loop
-	steerer     netif.Steerer   // nil until it is needed
-	addresses   []*address      // the list does not change
-	peers       map[string]*peer
-	own         nodeOffers
-	limit       keepLimit
-	census      census
-	isStopping  bool
-	sourceAddrs sourceAddrs
-	promptedAt  time.Time // when the present promptInterval began
-	promptsLeft int
+	mu                       task.SlowMutex  // held during calls of the Steerer
+	ctx                      context.Context // nil unless the loop is running
+	beganAt                  time.Time       // of the loop
+	updatedAt                time.Time
+	steerer                  netif.Steerer // nil until it is needed
+	addresses                []*address    // the list does not change
+	peers                    map[string]*peer
+	own                      nodeOffers
+	limit                    keepLimit
+	census                   census
+	isStopping               bool
+	sources                  sources
+	leftAddrs, recordedAddrs []netip.Addr // what the balancer was told last
+	promptedAt               time.Time    // when the present promptInterval began
+	promptsLeft              int
 }
 
-// heldAddrs is what the agent of the virtual IPs has reported last.
-type heldAddrs struct {
-	addrs  []netip.Addr
+// holding is what the agent of the virtual IPs has reported last.
+type holding struct {
+	vip.Holding
 	number uint64 // of the report
 }
 
@@ -116,12 +126,16 @@ func New(env *admin.Env, cluster Cluster, balancer Balancer, failover failoverAP
 		peers:     map[string]*peer{},
 		own:       nodeOffers{Process: rand.Uint64()},
 	}
-	s.held.Store(&heldAddrs{})
+	s.origin.Store(s.own.Process)
+	s.holding.Store(&holding{})
+	s.assigned.Store(new([]netip.Addr))
 	s.config.Store(o.Config)
 	s.snapshot.Store(&snapshot{})
 	s.isPrepared.Store(o.IsUpgrade || !slices.ContainsFunc(s.addresses, func(a *address) bool { return a.isRouted }))
 	cluster.HandleMembersOnly(rpcOffers, s.handleOffers)
 	cluster.HandleMembersOnly(rpcConnections, s.handleConnections)
+	cluster.HandleMembersOnly(rpcLostConnections, s.handleLostConnections)
+	cluster.HandleMembersOnly(rpcComparison, s.handleComparison)
 	return s
 }
 
@@ -139,13 +153,25 @@ func (s *Service) Controllers() []admin.Controller {
 // ConfigChanged implements admin.ConfigListener.
 func (s *Service) ConfigChanged(cfg *config.Config) { s.config.Store(cfg) }
 
-// SetHeld implements vip.ConnectionKeeper.
-func (s *Service) SetHeld(addrs []netip.Addr) {
-	before := s.held.Load()
-	s.held.Store(&heldAddrs{addrs: addrs, number: before.number + 1})
-	if !slices.Equal(addrs, before.addrs) {
+// SetHolding implements vip.ConnectionKeeper.
+func (s *Service) SetHolding(h vip.Holding) {
+	before := s.holding.Load()
+	s.holding.Store(&holding{Holding: h, number: before.number + 1})
+	if !reflect.DeepEqual(h, before.Holding) {
 		s.wakeLoop()
 	}
+}
+
+// SetAssigned implements vip.ConnectionKeeper.
+func (s *Service) SetAssigned(addrs []netip.Addr) {
+	if before := s.assigned.Swap(&addrs); !slices.Equal(addrs, *before) {
+		s.wakeLoop()
+	}
+}
+
+// CanKeep implements vip.ConnectionKeeper.
+func (s *Service) CanKeep(addr netip.Addr) bool {
+	return s.findAddress(addr) != nil && !s.snapshot.Load().cannotKeep[addr]
 }
 
 // IsPrepared reports whether the node knows where the connections of its BGP addresses are. Until then, a route would cause resets.
@@ -161,7 +187,7 @@ func (s *Service) wakeLoop() {
 
 func (s *Service) run(ctx context.Context) {
 	defer s.calls.Wait()
-	defer s.locked(func() { s.ctx = nil })
+	defer s.locked(s.end)
 	s.locked(func() { s.begin(ctx) })
 	for {
 		var due <-chan time.Time
@@ -196,7 +222,18 @@ func (s *Service) begin(ctx context.Context) {
 		a.isInKernel = true
 		a.linkAt = time.Time{}
 		a.appliedAt = time.Time{}
-		a.sessionsSetAt = time.Time{}
+		a.sessions = listedSessions{isStale: true}
+		for _, way := range a.paths {
+			way.awaited = nil
+		}
+	}
+}
+
+// end stops the updates. s.mu must be held.
+func (s *Service) end() {
+	s.ctx = nil
+	for _, a := range s.addresses {
+		a.acks.stop()
 	}
 }
 
@@ -206,7 +243,7 @@ func (s *Service) pause() (pause time.Duration) {
 		switch {
 		case len(a.prompts) > 0 || a.kept.isYoung():
 			return promptInterval
-		case a.distributes || a.isInKernel || a.isActive() || len(a.paths) > 0 || len(a.lists) > 0:
+		case a.distributes || a.isInKernel || a.isOffering() || len(a.paths) > 0 || len(a.lists) > 0:
 			pause = updateInterval
 		}
 	}
@@ -221,35 +258,63 @@ func (s *Service) update() {
 	members := s.cluster.Members()
 	s.followMembers(members)
 	facts := s.observe()
+	s.updatedAt = time.Now()
 	for _, a := range s.addresses {
 		s.updateRole(a, &facts)
 		s.updateKept(a, &facts)
-		s.findLostConnections(a)
 		s.updateKernel(a, &facts)
+		if hasLost := s.followAbsences(a, &facts); hasLost {
+			s.updateKernel(a, &facts) // the prompts need a plan
+		}
 		s.sendPrompts(a)
+		s.judgePath(a, &facts)
 	}
+	s.updateBalancer()
 	s.updateOffers()
 	s.callPeers(members)
 	s.takeSnapshot()
 }
 
+// updateBalancer tells the balancer whose clients should connect again, and whose handshakes are compared.
+func (s *Service) updateBalancer() {
+	var left, recorded []netip.Addr
+	for _, a := range s.addresses {
+		if a.kept != nil && a.kept.IsUnplanned && a.kept.hasBeenReplaced {
+			left = append(left, a.addr)
+		}
+		if a.plan.Addr.IsValid() {
+			recorded = append(recorded, a.addr)
+		}
+	}
+	if !slices.Equal(left, s.leftAddrs) {
+		s.leftAddrs = left
+		s.balancer.SetLeftAddrs(left)
+	}
+	if !slices.Equal(recorded, s.recordedAddrs) {
+		s.recordedAddrs = recorded
+		s.balancer.RecordHandshakes(recorded)
+	}
+}
+
 // facts is what an update needs to know about this node.
 type facts struct {
-	held      *heldAddrs
+	holding   *holding
+	assigned  []netip.Addr
 	decision  readiness.Decision
+	elapsed   time.Duration // since the last update, without stalls of this process
 	self      func() placement.Node
 	listeners func() []listen.AddressSpec
 }
 
-// isImpaired reports whether the node leaves its clients to better ones, which must include the present clients.
-func (f *facts) isImpaired() bool {
-	return f.decision.Withdrawn || f.decision.State == readiness.Rejected
-}
+// maxElapsed is the most that the time between two updates counts.
+const maxElapsed = time.Second
 
 func (s *Service) observe() facts {
 	return facts{
-		held:     s.held.Load(),
+		holding:  s.holding.Load(),
+		assigned: *s.assigned.Load(),
 		decision: s.failover.Readiness().Decision(),
+		elapsed:  min(time.Since(s.updatedAt), maxElapsed),
 		self: sync.OnceValue(func() placement.Node {
 			self, _ := s.failover.Nodes()
 			return self
@@ -258,18 +323,23 @@ func (s *Service) observe() facts {
 	}
 }
 
-// sourceAddrs caches the addresses from which a configuration connects to upstream servers.
-type sourceAddrs struct {
-	config *config.Config
-	addrs  map[netip.Addr]bool
+// sources caches the addresses from which a configuration connects to upstream servers.
+type sources struct {
+	config        *config.Config
+	addrs         map[netip.Addr]bool
+	borrowedPorts map[uint16]bool // only the holder can serve them
+}
+
+func (s *Service) currentSources() *sources {
+	if cfg := s.config.Load(); cfg != s.sources.config {
+		s.sources = sources{config: cfg, addrs: configblocks.SourceAddrs(cfg), borrowedPorts: configblocks.PortsWithBorrowedSource(cfg)}
+	}
+	return &s.sources
 }
 
 // obstacle returns why this node cannot serve an address that another node holds, or "".
 func (s *Service) obstacle(a *address) string {
-	if cfg := s.config.Load(); cfg != s.sourceAddrs.config {
-		s.sourceAddrs = sourceAddrs{config: cfg, addrs: configblocks.SourceAddrs(cfg)}
-	}
-	if s.sourceAddrs.addrs[a.addr] {
+	if s.currentSources().addrs[a.addr] {
 		return `"proxy_bind" uses the address, and the responses of upstream servers would not reach this node`
 	}
 	return ""
@@ -299,7 +369,7 @@ func (s *Service) Withdraw() {
 		return
 	}
 	s.withdrawOffers()
-	s.ctx = nil
+	s.end()
 	for _, a := range s.addresses {
 		if a.plan.OnLoopback {
 			s.closeConnections(a)
@@ -317,7 +387,7 @@ func (s *Service) Close() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ctx = nil
+	s.end()
 	steerer := s.steerer
 	s.steerer = nil
 	if steerer == nil {

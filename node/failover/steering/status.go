@@ -10,14 +10,22 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// KindNotDistributed is the kind of the feature's problems.
-const KindNotDistributed = "address_not_distributed"
+// The kinds of the feature's problems.
+const (
+	KindNotDistributed = "address_not_distributed"
+	KindPathFailed     = "packet_path_failed"
+)
 
 var problemKinds = admin.ProblemKinds{
 	KindNotDistributed: {
 		Severity:  admin.Warning,
 		Component: "node",
 		Action:    `let the nodes exchange packets with foreign source addresses within one subnet, or remove "distribute"`,
+	},
+	KindPathFailed: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    `repair the network between the nodes and to the clients, or set "keep_connections=off" without "distribute"`,
 	},
 }
 
@@ -26,9 +34,10 @@ const missesUntilProblem = int(10 * time.Second / updateInterval)
 
 // snapshot is the result of an update, for those who must not wait for the next.
 type snapshot struct {
-	status   Connections
-	problems []admin.Problem
-	served   map[netip.Addr]*servedAddr // the addresses of which this node has connections
+	status     Connections
+	problems   []admin.Problem
+	served     map[netip.Addr]*servedAddr // the addresses of which this node has connections
+	cannotKeep map[netip.Addr]bool
 }
 
 type servedAddr struct {
@@ -37,7 +46,7 @@ type servedAddr struct {
 }
 
 func (s *Service) takeSnapshot() {
-	next := &snapshot{served: map[netip.Addr]*servedAddr{}}
+	next := &snapshot{served: map[netip.Addr]*servedAddr{}, cannotKeep: map[netip.Addr]bool{}}
 	next.status.Stopping = s.isStopping
 	next.status.Deadline = s.limit.EndsAt
 	for _, a := range s.addresses {
@@ -51,6 +60,11 @@ func (s *Service) takeSnapshot() {
 			summary := fmt.Sprintf("%s is not distributed to all nodes", a)
 			next.problems = append(next.problems, problemKinds.New(KindNotDistributed, a.addr.String(), summary, cause))
 		}
+		if cause := a.pathProblem(); cause != "" {
+			summary := fmt.Sprintf("connections to %s fail when their packets are passed to node %s", a, s.env.SelfName())
+			next.problems = append(next.problems, problemKinds.New(KindPathFailed, a.addr.String(), summary, cause))
+		}
+		next.cannotKeep[a.addr] = a.err != nil || a.link.LacksModules
 		// The clients of closed connections may not have learned of that. Without further messages, the holder prompts them.
 		if hasClosed := a.kept != nil && !a.kept.closedAt.IsZero(); !hasClosed && (a.isHeld || a.isActive()) {
 			next.served[a.addr] = &servedAddr{isRouted: a.isRouted, servers: s.otherServers(a)}
@@ -97,6 +111,8 @@ func (s *Service) distributionProblem(a *address) string {
 		return a.err.Error()
 	case s.obstacle(a) != "":
 		return s.obstacle(a)
+	case a.fault.cause != "":
+		return fmt.Sprintf("node %s: %s", s.env.SelfName(), a.fault.cause)
 	case a.linkAt.IsZero():
 		return ""
 	}
@@ -111,6 +127,17 @@ func (s *Service) distributionProblem(a *address) string {
 		case way != nil && way.Misses >= missesUntilProblem:
 			return describeBrokenPath(p.name)
 		}
+	}
+	return ""
+}
+
+// pathProblem returns why kept connections are slow or have recently been closed, or "".
+func (a *address) pathProblem() string {
+	switch {
+	case !a.distributes && a.kept != nil && a.fault.cause != "":
+		return a.fault.cause
+	case time.Since(a.fault.closedAt) < faultMemory:
+		return a.fault.closeCause
 	}
 	return ""
 }

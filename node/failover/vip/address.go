@@ -23,6 +23,8 @@ type address struct {
 	problem      string    // why this node cannot hold or acquire the address
 	pendingSince time.Time // since when it has been trying to acquire it
 
+	keepsConnections bool // they were left open at the last release
+
 	lastHolder    placement.Node
 	acquireReason string
 	acquiredAt    time.Time

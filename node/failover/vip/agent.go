@@ -34,13 +34,24 @@ type VIPHolder interface {
 	Close() error
 }
 
-// ConnectionKeeper keeps the connections of a virtual IP alive while it moves.
+// ConnectionKeeper keeps the connections of a virtual IP alive while it moves. Only Keep may block.
 type ConnectionKeeper interface {
 	// Keep prepares the release of addresses, each to the node with an ID. It returns within 5 seconds, or soon after ctx ends, with those
 	// whose connections stay open. The agent renews the addresses meanwhile, and then releases all of them.
 	Keep(ctx context.Context, successors map[netip.Addr]string) (kept []netip.Addr)
-	// SetHeld reports the addresses that are on their interfaces, after each renewal. It must not block.
-	SetHeld(addrs []netip.Addr)
+	// CanKeep reports whether the connections of an address may go on if this node loses it without preparation.
+	CanKeep(addr netip.Addr) bool
+	// SetAssigned reports the addresses that this node holds or is about to acquire, before each renewal.
+	SetAssigned(addrs []netip.Addr)
+	// SetHolding reports the result of each renewal.
+	SetHolding(h Holding)
+}
+
+// Holding is the state of the virtual IPs on a machine.
+type Holding struct {
+	Held   []netip.Addr // they are on their interfaces
+	Kept   []netip.Addr // their connections were left open at their last release
+	CutOff []netip.Addr // this node may be the one that their network does not reach
 }
 
 // ClusterView is the cluster as this node sees it.
@@ -194,6 +205,16 @@ func (a *Agent) selectVIPs(matches func(*address) bool) (set VIPIndexSet) {
 		}
 	}
 	return set
+}
+
+// selectAddrs is like selectVIPs, but returns a list.
+func (a *Agent) selectAddrs(matches func(*address) bool) (list []netip.Addr) {
+	for _, ip := range a.addresses {
+		if matches(ip) {
+			list = append(list, ip.Addr())
+		}
+	}
+	return list
 }
 
 // Wake makes the agent recompute the virtual IP assignment immediately.

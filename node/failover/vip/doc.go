@@ -17,7 +17,8 @@
 // the others if only they get answers (clientlink.go). The agent reports that and its other faults to package readiness, which decides
 // when addresses may move back (flap.go).
 //
-// Before a planned release, a ConnectionKeeper arranges for the successor to pass on the packets of the open connections.
+// A release closes no connection that a ConnectionKeeper can keep (keep.go). Before a planned one, that arranges for the successor to pass
+// on their packets.
 //
 // Switches may limit the rate of ARP packets, so probes and announcements share a budget (arplimit.go, announce.go).
 //

@@ -16,7 +16,9 @@ type slowKeeper struct {
 
 const slowKeepDuration = 2 * vipLeaseDuration
 
-func (k slowKeeper) SetHeld([]netip.Addr) {}
+func (k slowKeeper) CanKeep(netip.Addr) bool  { return true }
+func (k slowKeeper) SetAssigned([]netip.Addr) {}
+func (k slowKeeper) SetHolding(Holding)       {}
 
 func (k slowKeeper) Keep(ctx context.Context, successors map[netip.Addr]string) (kept []netip.Addr) {
 	select {

@@ -44,7 +44,7 @@ func (linuxKernel) FindInterface(name string, vip netip.Prefix) (netif.Interface
 
 func interfaceOf(attrs *netlink.LinkAttrs) netif.Interface {
 	const up = unix.IFF_UP | unix.IFF_RUNNING
-	return netif.Interface{Name: attrs.Name, Index: attrs.Index, MAC: attrs.HardwareAddr.String(), Up: attrs.RawFlags&up == up}
+	return netif.Interface{Name: attrs.Name, Index: attrs.Index, MAC: attrs.HardwareAddr.String(), MTU: attrs.MTU, Up: attrs.RawFlags&up == up}
 }
 
 func isIPv6Disabled(iface string) bool {

@@ -25,12 +25,13 @@ type arpHider struct {
 	mu        sync.Mutex      // restoreTable shares the other fields
 	layout    arptable.Layout // what the table or the sysctls were made for
 	writtenAt time.Time       // of the table; zero if it is not in use
+	isDelayed bool            // the last write has waited for another program
 	conn      nft.Conn
 	events    io.Closer // of watchTable, or nil
 }
 
 const (
-	// arpRenewInterval is longer than that of the addresses, because the kernel's audit log records each change to nftables.
+	// arpRenewInterval is longer than that of the addresses, because without CAP_NET_RAW each renewal is a transaction.
 	arpRenewInterval = 5 * time.Second
 	// arpHidingLease outlasts the lease of an address that was renewed without it.
 	arpHidingLease = loopbackLease + arpRenewInterval
@@ -54,8 +55,12 @@ func (h *arpHider) hide(addrs []netip.Addr) {
 		layout = previous
 	}
 	usedTable := !h.writtenAt.IsZero()
-	isUnchanged := slices.Equal(layout.Hidden, previous.Hidden) && slices.Equal(layout.Subnets, previous.Subnets)
+	isUnchanged := layout.Equal(previous) && !h.isDelayed
 	if isUnchanged && (!usedTable || time.Since(h.writtenAt) < arpRenewInterval) {
+		return
+	}
+	if isUnchanged && h.table().Renew(layout, arpHidingLease) {
+		h.writtenAt = time.Now()
 		return
 	}
 	h.layout = layout
@@ -63,7 +68,10 @@ func (h *arpHider) hide(addrs []netip.Addr) {
 	list := strings.Trim(fmt.Sprint(layout.Hidden), "[]")
 	revealed := slices.DeleteFunc(slices.Clone(previous.Hidden), func(a netip.Addr) bool { return slices.Contains(layout.Hidden, a) })
 	err = h.table().Write(layout, revealed, arpHidingLease)
+	h.isDelayed = nft.IsWaiting(err)
 	switch {
+	case h.isDelayed: // the next renewal tries again
+		h.table().Renew(previous, arpHidingLease)
 	case len(layout.Hidden) == 0:
 		h.writtenAt = time.Time{}
 	case err == nil:

@@ -86,12 +86,12 @@ func (a *Agent) apply(view *ClusterView, plan assignment) (hasLinkChanged bool) 
 	for _, ip := range a.addresses {
 		before = append(before, ip.state)
 	}
-	// Requests in flight cannot finish on a link that has failed.
-	closed := a.drainIPs(true, func(ip *address) bool { return !plan.want.Has(ip.index) && ip.link.isWorse })
+	// No move can be prepared over a link that has failed.
+	closed := a.loseIPs(func(ip *address) bool { return !plan.want.Has(ip.index) && ip.link.isWorse })
 	isPlanned := func(ip *address) bool { return !plan.want.Has(ip.index) && !ip.link.isWorse }
-	kept := a.keepConnections(view, plan, isPlanned)
+	a.keepConnections(view, plan, isPlanned)
 	plan.want &^= a.selectVIPs(func(ip *address) bool { return ip.cloud != nil && !ip.cloud.calling }) // its hook has ended meanwhile
-	released := a.drainIPs(false, func(ip *address) bool { return isPlanned(ip) && !slices.Contains(kept, ip.Addr()) })
+	released := a.drainIPs(false, func(ip *address) bool { return isPlanned(ip) && !ip.keepsConnections })
 	a.syncHeldVIPs(plan.want, view.Connectivity)
 	released()
 	closed()
@@ -155,12 +155,7 @@ func (a *Agent) publish(view *ClusterView) {
 
 // drainIPs drains the client connections to each held virtual IP for which isReleased returns true.
 func (a *Agent) drainIPs(lost bool, isReleased func(*address) bool) (released func()) {
-	var addrs []netip.Addr
-	for _, ip := range a.addresses {
-		if ip.state.Held && isReleased(ip) {
-			addrs = append(addrs, ip.Addr())
-		}
-	}
+	addrs := a.selectAddrs(func(ip *address) bool { return ip.state.Held && isReleased(ip) })
 	if addrs == nil {
 		return func() {}
 	}
@@ -173,26 +168,27 @@ func anyAddress(*address) bool { return true }
 func (a *Agent) syncHeldVIPs(want VIPIndexSet, connectivity Connectivity) {
 	a.assignedVIPs = want
 	a.connectivity = connectivity
-	a.renewVIPs()
-	if a.opts.ConnectionKeeper == nil {
+	keeper := a.opts.ConnectionKeeper
+	if keeper == nil {
+		a.renewVIPs()
 		return
 	}
-	var present []netip.Addr
-	for _, ip := range a.addresses {
-		if ip.state.isPresent() {
-			present = append(present, ip.Addr())
-		}
-	}
-	a.opts.ConnectionKeeper.SetHeld(present)
+	keeper.SetAssigned(a.selectAddrs(func(ip *address) bool { return want.Has(ip.index) }))
+	a.renewVIPs()
+	keeper.SetHolding(Holding{
+		Held:   a.selectAddrs(func(ip *address) bool { return ip.state.isPresent() }),
+		Kept:   a.selectAddrs(func(ip *address) bool { return ip.keepsConnections }),
+		CutOff: a.selectAddrs(a.isCutOffFrom),
+	})
 }
 
-// renewVIPs makes the machine hold its assigned virtual IPs. Before removing an IP that was lost, it resets that IP's client
-// connections, while the machine can still send from it.
+// renewVIPs makes the machine hold its assigned virtual IPs. Before removing an IP that was lost, it closes the connections that
+// cannot be kept, while the machine can still send from it.
 func (a *Agent) renewVIPs() {
 	a.holdAssignedVIPs()
 	isLost := func(ip *address) bool { return ip.state.isLost() }
 	for slices.ContainsFunc(a.addresses, isLost) {
-		released := a.drainIPs(true, isLost)
+		released := a.loseIPs(isLost)
 		a.holdAssignedVIPs()
 		released()
 	}
@@ -204,7 +200,7 @@ func (a *Agent) holdAssignedVIPs() {
 	}
 	states, err := a.opts.Holder.Hold(a.assignedVIPs, a.connectivity)
 	if err != nil || len(states) != len(a.addresses) {
-		a.drainIPs(true, anyAddress)() // the virtual IPs could not be renewed and will expire; close their client connections
+		a.loseIPs(anyAddress)() // the virtual IPs could not be renewed, and will expire
 		states = make([]VIPState, len(a.addresses))
 		for i := range states {
 			states[i].Why = fmt.Sprintf("cannot add or remove virtual IPs: %v", err)
@@ -214,6 +210,7 @@ func (a *Agent) holdAssignedVIPs() {
 	for i, ip := range a.addresses {
 		if states[i].isPresent() && !ip.state.isPresent() && !isFirst {
 			a.markAcquiredLast(ip)
+			ip.keepsConnections = false
 		}
 		ip.state = states[i]
 	}

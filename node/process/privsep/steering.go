@@ -23,15 +23,16 @@ import (
 
 // steeringRequest calls a method of netif.Steerer.
 type steeringRequest struct {
-	Method string
-	Addr   netip.Addr
-	Plan   netif.SteeringPlan      `json:",omitzero"`
-	Ports  map[netip.Addr][]uint16 `json:",omitempty"`
-	Flows  []netif.Flow            `json:",omitempty"`
+	Method  string
+	Addr    netip.Addr
+	Plan    netif.SteeringPlan       `json:",omitzero"`
+	Ports   map[netip.Addr][]uint16  `json:",omitempty"`
+	Flows   []netif.Flow             `json:",omitempty"`
+	Awaited netif.AwaitedConnections `json:",omitzero"`
 }
 
-// maxSteeringRequestSize is enough for netif.MaxSessions IPv6 sessions.
-const maxSteeringRequestSize = 8 << 20
+// maxSteeringRequestSize is enough for netif.MaxAwaited IPv6 connections.
+const maxSteeringRequestSize = 12 << 20
 
 // OpenSteerer returns the Steerer of the real machine for the addresses of cfg, which is the configuration that the node has started with.
 // It delegates to the privileged process, if there is one.
@@ -117,6 +118,7 @@ func serveSteeringRequests(conn io.ReadWriter, steerer netif.Steerer) {
 		var resp vipResponse
 		if err := callSteerer(steerer, lines.Bytes(), &resp); err != nil {
 			resp.Error = err.Error()
+			resp.IsBusy = errors.Is(err, netif.ErrBusy)
 		}
 		if encoder.Encode(&resp) != nil {
 			return
@@ -137,7 +139,11 @@ func callSteerer(steerer netif.Steerer, request []byte, resp *vipResponse) (err 
 	case "SetSessions":
 		err = steerer.SetSessions(req.Addr, req.Flows)
 	case "Probe":
-		resp.Answered, err = steerer.Probe(req.Addr)
+		resp.Answers, err = steerer.Probe(req.Addr)
+	case "Await":
+		err = steerer.Await(req.Addr, req.Awaited)
+	case "CountBytes":
+		resp.Bytes, err = steerer.CountBytes(req.Addr)
 	case "Prompt":
 		err = steerer.Prompt(req.Addr, req.Flows)
 	case "FindObstacles":
@@ -160,8 +166,17 @@ func callSteerer(steerer netif.Steerer, request []byte, resp *vipResponse) (err 
 type steeringClient struct{ client *vipClient }
 
 func (c steeringClient) call(req steeringRequest) (vipResponse, error) {
-	return c.client.roundTrip(func(conn io.Writer) error { return json.NewEncoder(conn).Encode(req) })
+	resp, err := c.client.roundTrip(func(conn io.Writer) error { return json.NewEncoder(conn).Encode(req) })
+	if errors.Is(err, errTimeout) || resp.IsBusy {
+		err = busyError{err}
+	}
+	return resp, err
 }
+
+// busyError is a netif.ErrBusy with another text.
+type busyError struct{ error }
+
+func (busyError) Is(target error) bool { return target == netif.ErrBusy }
 
 func (c steeringClient) do(req steeringRequest) error {
 	_, err := c.call(req)
@@ -181,9 +196,22 @@ func (c steeringClient) SetSessions(addr netip.Addr, sessions []netif.Flow) erro
 	return c.do(steeringRequest{Method: "SetSessions", Addr: addr, Flows: sessions})
 }
 
-func (c steeringClient) Probe(addr netip.Addr) (answered []netip.Addr, err error) {
+func (c steeringClient) Probe(addr netip.Addr) (netif.ProbeAnswers, error) {
 	resp, err := c.call(steeringRequest{Method: "Probe", Addr: addr})
-	return resp.Answered, err
+	return resp.Answers, err
+}
+
+func (c steeringClient) Await(addr netip.Addr, connections netif.AwaitedConnections) error {
+	return c.do(steeringRequest{Method: "Await", Addr: addr, Awaited: connections})
+}
+
+func (c steeringClient) CountBytes(addr netip.Addr) (netif.ByteCounts, error) {
+	resp, err := c.call(steeringRequest{Method: "CountBytes", Addr: addr})
+	return resp.Bytes, err
+}
+
+func (c steeringClient) HalfOpen(addr netip.Addr, ports []uint16) ([]netif.Flow, error) {
+	return steerer.HalfOpen(addr, ports)
 }
 
 func (c steeringClient) Prompt(addr netip.Addr, connections []netif.Flow) error {

@@ -55,7 +55,7 @@ func TestWildcardListenerIsMarkedOnlyBesideSharedAddress(t *testing.T) {
 // FuzzSteeringRequest checks that no request has an effect on an address that the configuration lacks.
 func FuzzSteeringRequest(f *testing.F) {
 	addr := netip.MustParseAddr("192.0.2.1")
-	for _, method := range []string{"Link", "Apply", "SetSessions", "Probe", "Prompt", "HasLocalClients", "Remove"} {
+	for _, method := range []string{"Link", "Apply", "SetSessions", "Await", "CountBytes", "Probe", "Prompt", "HasLocalClients", "Remove"} {
 		flows := []netif.Flow{{Client: netip.AddrPortFrom(addr.Next(), 1000), Port: 80}}
 		seed, _ := json.Marshal(steeringRequest{Method: method, Addr: addr, Plan: netif.SteeringPlan{Addr: addr}, Flows: flows})
 		f.Add(seed)

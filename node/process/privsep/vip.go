@@ -46,7 +46,9 @@ type vipResponse struct {
 
 	// The results on the connection of opOpenSteeringConn.
 	Link            netif.SteeringLink    `json:",omitzero"`
-	Answered        []netip.Addr          `json:",omitempty"`
+	Answers         netif.ProbeAnswers    `json:",omitzero"`
+	Bytes           netif.ByteCounts      `json:",omitzero"`
+	IsBusy          bool                  `json:",omitempty"` // Error is a netif.ErrBusy
 	Obstacles       map[netip.Addr]string `json:",omitempty"`
 	HasLocalClients bool                  `json:",omitempty"`
 }

@@ -1,0 +1,238 @@
+package simulation
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testing/simhost"
+)
+
+// startVIPUploads starts enough uploads for each node that serves the address, and waits until the other nodes know them.
+func startVIPUploads(c *nodetest.Cluster) (uploads []*longRequest) {
+	for range 6 * len(c.Nodes) {
+		uploads = append(uploads, startVIPUpload(c))
+	}
+	time.Sleep(1500 * time.Millisecond)
+	return uploads
+}
+
+// checkAllComplete waits until TCP has repeated what was lost in an outage, and ends the uploads.
+func checkAllComplete(uploads []*longRequest, outage time.Duration) {
+	time.Sleep(outage + 5*time.Second)
+	for _, upload := range uploads {
+		upload.checkCompletes()
+	}
+}
+
+func silence(n *nodetest.Node) (repair func()) {
+	return n.Inject(simhost.Fault{Calls: simhost.Traffic, Hang: true})
+}
+
+func TestFrozenSwitchCutsNothing(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		nodes      int
+		parameters string
+		outage     time.Duration
+	}{
+		{nodes: 2, outage: 4 * time.Second},
+		{nodes: 3, outage: 25 * time.Second},
+		{nodes: 5, outage: 8 * time.Second},
+		{nodes: 3, parameters: "distribute", outage: 4 * time.Second},
+		{nodes: 3, parameters: "distribute", outage: 25 * time.Second},
+	} {
+		t.Run(fmt.Sprint(test), func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, test.nodes, func(c *nodetest.Cluster) {
+				holder := startVIPSite(c, test.parameters)
+				uploads := startVIPUploads(c)
+				repairs := map[*nodetest.Node]func(){}
+				for _, n := range c.Nodes {
+					repairs[n] = silence(n)
+				}
+				time.Sleep(test.outage)
+				for _, n := range slices.Backward(c.Others(holder)) { // so that another node gets the address
+					repairs[n]()
+					time.Sleep(200 * time.Millisecond)
+				}
+				repairs[holder]()
+				checkAllComplete(uploads, test.outage)
+			})
+		})
+	}
+}
+
+func TestNodeKeepsConnectionsThroughOutageOfEightSeconds(t *testing.T) {
+	t.Parallel()
+	const outage = 8 * time.Second
+	unplug := func(n *nodetest.Node) func() { return n.Unplug() }
+	for name, test := range map[string]struct {
+		nodes      int
+		parameters string
+		isStandby  bool
+		fault      func(*nodetest.Node) (repair func())
+	}{
+		"holder of a pair":          {nodes: 2, fault: silence},
+		"preferred holder":          {nodes: 3, parameters: "prefer=n1", fault: silence},
+		"unplugged holder":          {nodes: 3, fault: unplug},
+		"link to the clients":       {nodes: 3, fault: func(n *nodetest.Node) func() { return n.DropCarrier() }},
+		"holder that distributes":   {nodes: 4, parameters: "distribute", fault: unplug},
+		"another node with a share": {nodes: 4, parameters: "distribute", isStandby: true, fault: silence},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, test.nodes, func(c *nodetest.Cluster) {
+				victim := startVIPSite(c, test.parameters)
+				if test.isStandby {
+					victim = c.Others(victim)[1]
+				}
+				uploads := startVIPUploads(c)
+				repair := test.fault(victim)
+				time.Sleep(3 * time.Second)
+				if later := startVIPUpload(c); later.node == victim {
+					c.T.Errorf("a new connection goes to %s", victim)
+				}
+				time.Sleep(outage - 3*time.Second)
+				repair()
+				checkAllComplete(uploads, outage)
+			})
+		})
+	}
+}
+
+// idleConn is a connection that has had a response.
+type idleConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+func openIdleConn(c *nodetest.Cluster) idleConn {
+	c.T.Helper()
+	conn, err := c.Clients.Dial(c.T.Context(), "tcp", nodetest.VirtualIP+":80")
+	c.Must(err)
+	idle := idleConn{Conn: conn, in: bufio.NewReader(conn)}
+	c.Must(idle.get())
+	return idle
+}
+
+func (c idleConn) get() error {
+	_ = c.SetDeadline(time.Now().Add(time.Second))
+	if _, err := io.WriteString(c, "GET / HTTP/1.1\r\nHost: site\r\n\r\n"); err != nil {
+		return err
+	}
+	response, err := http.ReadResponse(c.in, nil)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, response.Body)
+	return errors.Join(err, response.Body.Close())
+}
+
+func TestPowerLossResetsWaitingClients(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{2, 3} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, nodes, func(c *nodetest.Cluster) {
+				holder := startVIPSite(c, "")
+				waiting := startVIPWait(c)
+				idle := openIdleConn(c)
+				time.Sleep(1500 * time.Millisecond)
+				holder.Unplug()
+				go holder.Kill()
+				time.Sleep(3 * time.Second)
+				if err := idle.get(); !errors.Is(err, syscall.ECONNRESET) {
+					c.T.Errorf("after the failover, a request on an idle connection ends with %v", err)
+				}
+				if !waiting.endsWithin(12*time.Second) || !errors.Is(waiting.err, syscall.ECONNRESET) {
+					c.T.Error("15s after the power cut, the client has got no reset")
+				}
+			})
+		})
+	}
+}
+
+// The kernel cannot tell the clients, because the node has no link when its process ends.
+func TestEndedProcessIsNotAwaited(t *testing.T) {
+	t.Parallel()
+	for name, restarts := range map[string]bool{"restarted": true, "stopped": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+				holder := startVIPSite(c, "")
+				waiting := startVIPWait(c)
+				time.Sleep(1500 * time.Millisecond)
+				replug := holder.Unplug()
+				holder.Kill()
+				time.Sleep(4 * time.Second)
+				replug()
+				if restarts {
+					holder.Start()
+				}
+				if !waiting.endsWithin(3 * time.Second) {
+					c.T.Error("the client still waits")
+				}
+			})
+		})
+	}
+}
+
+func TestLastingLossOfLinkResetsWaitingClients(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		holder := startVIPSite(c, "")
+		waiting := startVIPWait(c)
+		time.Sleep(1500 * time.Millisecond)
+		holder.DropCarrier()
+		if !waiting.endsWithin(17 * time.Second) {
+			c.T.Error("the client still waits")
+		}
+	})
+}
+
+func TestNodeWithoutBackendsKeepsRequests(t *testing.T) {
+	t.Parallel()
+	for name, hasMoved := range map[string]bool{"holder": false, "earlier holder": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+				preferred := startVIPSite(c, "prefer=n1")
+				impaired := drainHolder(c)
+				upload := startVIPUpload(c)
+				idle := openIdleConn(c)
+				if hasMoved {
+					preferred.MustRun("node", "up")
+					awaitVIPMove(c, impaired)
+				}
+				repair := impaired.Inject(simhost.Fault{Calls: simhost.Send, Protocol: "tcp", Port: 8080, Err: syscall.EHOSTUNREACH})
+				if !hasMoved {
+					preferred.MustRun("node", "up")
+				}
+				c.AwaitWithin(15*time.Second, "the withdrawal", func() error {
+					response := impaired.Get("/") // the node notices the fault by a request
+					if impaired.Get("/ready") == "ready" {
+						return errors.New(response)
+					}
+					return nil
+				})
+				_ = idle.SetDeadline(time.Now().Add(3 * time.Second))
+				if _, err := idle.in.ReadByte(); err != io.EOF {
+					c.T.Errorf("the idle connection was not closed: %v", err)
+				}
+				time.Sleep(2 * keepLimit)
+				repair()
+				time.Sleep(15 * time.Second)
+				upload.checkCompletes()
+			})
+		})
+	}
+}
