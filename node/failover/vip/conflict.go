@@ -15,6 +15,10 @@ const (
 	// lossYieldDelay is how long a rival must have been better by its loss before a holder yields. An outage of the servers does not end
 	// at the same moment for all nodes.
 	lossYieldDelay = 3 * time.Second
+	// The others come for the address of a holder that is cut off within takeoverWindow. If they come later, they have been away
+	// themselves, and the holder has rejoinGracePeriod to find them.
+	takeoverWindow    = 3*time.Second + leaseRenewInterval
+	rejoinGracePeriod = 3 * time.Second
 )
 
 // lastRival returns the last probe of another host that holds or wants virtual IP i. Under an arpLimit, a host probes for many
@@ -127,9 +131,34 @@ func (m *VIPManager) findRemainingHolders(want VIPIndexSet) {
 	}
 }
 
+// conflictReason returns why another host makes this machine give up virtual IP i, or "".
+func (m *VIPManager) conflictReason(i int, w *recordingProbeConn) string {
+	self := m.selfContender(i)
+	rival := m.lastRival(i, w)
+	if m.outrankedAt.IsZero() && rival.rank > self.rank && time.Since(rival.receivedAt) <= rankLifetime {
+		m.outrankedAt = time.Now()
+	}
+	return m.localStates[i].resolveConflict(self, w.record(m.vips[i].Addr()).holder, rival, m.isRankOutdated(i, self, rival))
+}
+
+// isRankOutdated reports whether this machine has joined the majority of a rival that waits for virtual IP i, or is about to. Gossip then
+// decides whether the address moves, and the move is a planned one. A rival that holds the address too is never waited for.
+func (m *VIPManager) isRankOutdated(i int, self vipContender, rival receivedVIPMessage) bool {
+	switch {
+	case rival.state != netif.Acquiring || m.links[i].hasLostGateway():
+		return false
+	case m.connectivity == InMajority:
+		return true
+	case self.rank < rankGatewayReachable: // its IP traffic may be filtered
+		return false
+	}
+	isSurvivor := m.connectivity == LastRemainingNode || m.outrankedAt.Sub(m.inMajorityAt) > takeoverWindow
+	return isSurvivor && time.Since(m.outrankedAt) < rejoinGracePeriod
+}
+
 // resolveConflict returns why this machine must give up a virtual IP, or "". holder is the last other host that claimed
-// the address, and rival the last that probed for it.
-func (h *localVIPState) resolveConflict(self vipContender, holder, rival receivedVIPMessage) string {
+// the address, and rival the last that probed for it. isRankOutdated is the result of VIPManager.isRankOutdated.
+func (h *localVIPState) resolveConflict(self vipContender, holder, rival receivedVIPMessage, isRankOutdated bool) string {
 	worseFor := h.worseByLoss.Update(time.Since(rival.receivedAt) < lossLifetime && rival.beatsByLoss(self))
 	if time.Since(rival.receivedAt) > rankLifetime {
 		rival = receivedVIPMessage{}
@@ -158,7 +187,8 @@ func (h *localVIPState) resolveConflict(self vipContender, holder, rival receive
 	if h.awaitsMajorityAfterUpgrade {
 		grace = upgradeGracePeriod
 	}
-	if rival.rank > self.rank && rival.beats(self) && time.Since(h.acquiredAt) > grace {
+	isOutranked := rival.rank > self.rank && rival.beats(self) && !isRankOutdated
+	if isOutranked && time.Since(h.acquiredAt) > grace {
 		return "this node cannot reach the cluster, and host " + rival.mac + ", which has better connectivity, is taking over the IP"
 	}
 	if worseFor >= lossYieldDelay && rival.mac != "" {

@@ -147,6 +147,48 @@ func TestHolderWithLossKeepsAddressFromRivalBehindFirewall(t *testing.T) {
 	})
 }
 
+// The returning nodes reach each other before they reach the survivor, whose rank then stays low for rankRecoveryDelay.
+func TestSurvivorKeepsAddressWhileItRejoinsReturningNodes(t *testing.T) {
+	for _, alone := range []Connectivity{InMinority, Isolated, LastRemainingNode} {
+		t.Run(fmt.Sprint("connectivity ", alone), func(t *testing.T) {
+			eachSplitPair(t, func(s *simNetwork, survivor, returning *drivenManager) {
+				s.withLock(func() {
+					survivor.connectivity = alone
+					returning.connectivity = InMajority
+					returning.want = 0
+				})
+				time.Sleep(5 * time.Second)
+				s.withLock(func() { returning.want = survivor.want })
+				s.expect("the others have a majority", 2*time.Second, 0, 0)
+				s.withLock(func() { survivor.connectivity = InMajority })
+				s.expect("the survivor has joined it", 5*time.Second, 0, 0)
+				s.checkOnly(survivor.simHost)
+			})
+		})
+	}
+}
+
+func TestSurvivorYieldsToMajorityThatItCannotJoin(t *testing.T) {
+	eachSplitPair(t, func(s *simNetwork, _, returning *drivenManager) {
+		s.withLock(func() { returning.connectivity = InMajority })
+		s.expect("yielding", rankRecoveryDelay+rejoinGracePeriod+1500*time.Millisecond, gapMoved, 0)
+		s.checkOnly(returning.simHost)
+	})
+}
+
+func TestHolderThatWasJustCutOffYieldsAtOnce(t *testing.T) {
+	eachSplitPair(t, func(s *simNetwork, holder, standby *drivenManager) {
+		s.withLock(func() {
+			holder.connectivity = InMajority
+			standby.connectivity = InMajority
+		})
+		s.expect("connected", 5*time.Second, 0, 0)
+		s.withLock(func() { holder.connectivity = Isolated })
+		s.expect("yielding", 1500*time.Millisecond, gapMoved, 0)
+		s.checkOnly(standby.simHost)
+	})
+}
+
 func TestStandbyOfSplitPairTakesNothingOnDeadLink(t *testing.T) {
 	eachSplitPair(t, func(s *simNetwork, _, standby *drivenManager) {
 		s.setLinkDead(standby.simHost, true)

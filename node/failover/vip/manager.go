@@ -83,6 +83,8 @@ type VIPManager struct {
 	loss               readiness.Loss
 	partitionSuspected sustained.Condition
 	cutOffAt           time.Time   // when a lasting partition was last seen
+	inMajorityAt       time.Time   // when this machine was last in a majority
+	outrankedAt        time.Time   // when a rival first had a higher rank after that
 	vipsLostInConflict VIPIndexSet // virtual IPs that this machine lost to another one and still wants
 }
 
@@ -150,6 +152,10 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 	m.vipsLostInConflict = m.vipsLostInConflict & want
 	if m.partitionSuspected.Update(connectivity.maybePartitioned()) > gatewaySilenceTimeout {
 		m.cutOffAt = time.Now()
+	}
+	if connectivity == InMajority {
+		m.inMajorityAt = time.Now()
+		m.outrankedAt = time.Time{}
 	}
 	m.confirmConflicts()
 	m.findRemainingHolders(want)
@@ -255,13 +261,12 @@ func (m *VIPManager) cannotAcquireReason(i int, l netif.Interface) string {
 
 // releaseReason returns why this machine must release virtual IP i, or "".
 func (m *VIPManager) releaseReason(i int) string {
-	a := m.vips[i].Addr()
 	h := &m.localStates[i]
 	w, err := m.connOf(i)
 	if err != nil {
 		return "" // without a probe socket conflicts cannot be detected; keep the address
 	}
-	if reason := h.resolveConflict(m.selfContender(i), w.record(a).holder, m.lastRival(i, w)); reason != "" {
+	if reason := m.conflictReason(i, w); reason != "" {
 		m.vipsLostInConflict |= vipSetOfIndex(i)
 		return reason
 	}
