@@ -66,6 +66,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		Listeners:          c.b.sockets,
 		WebSockets:         &c.b.webSockets,
 		Host:               c.b.options.Host,
+		Pacer:              c.b.options.Pacer,
 		AllowedUnixSockets: conf.AllowedSockets(),
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {

@@ -111,6 +111,7 @@
 //	accesslog/batch.go  concurrent log lines share one write
 //	yield/slots.go      pending network I/O runs before an HTTP/2 connection's next 32
 //	                    requests, and before the next RSA signature
+//	yield/pacer.go      in a cluster, client work waits while heartbeats may be queued behind it
 //
 // When file descriptors run low, listen/headroom.go has client/shed.go close idle connections, or client/slow.go those
 // whose clients keep requests waiting (wire/waitmeter.go). The same happens when QUIC connections use up their budget

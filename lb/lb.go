@@ -51,6 +51,7 @@ func New(o Options) (*Balancer, error) {
 	b.sockets = listen.New(listen.Config{
 		Tasks: o.Tasks,
 		Host:  o.Host,
+		Pacer: o.Pacer,
 		Bind:  b.bindSocket, RemoveSocketFile: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
 		OnAccept:      func(nc net.Conn, s *listen.Socket) { b.httpServer.Accept(nc, s) },
 		ShedIdleConns: b.shedIdleConns,
@@ -66,6 +67,7 @@ func New(o Options) (*Balancer, error) {
 	b.httpServer, err = httpserver.New(httpserver.Options{
 		Log: o.Log, Tasks: o.Tasks, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
 		Host:         o.Host,
+		Pacer:        o.Pacer,
 		TraceRefusal: b.traceConnRefusal,
 		ServeNonHTTP: func(nc net.Conn, s *listen.Socket) bool { return b.streamServer.Serve(nc, s) },
 	})
@@ -75,6 +77,7 @@ func New(o Options) (*Balancer, error) {
 	b.streamServer = stream.New(stream.Options{
 		Log:               o.Log,
 		Clients:           b.httpServer.Clients(),
+		Pacer:             o.Pacer,
 		TLSStats:          &b.httpServer.TLS,
 		HandOffToListener: b.sockets.HandOff,
 		TraceRefusal:      b.traceConnRefusal,

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Options configures a Balancer.
@@ -24,6 +25,7 @@ type Options struct {
 	Log         *errorlog.Logger    // the main error log
 	Tasks       *task.Supervisor    // recovers panics of background tasks; may be nil
 	Host        host.Host
+	Pacer       *yield.Pacer // keeps clients from delaying the rest of the process; may be nil
 	Version     string
 	Hostname    string              // $hostname; defaults to the system's
 	Resolver    Resolver            // if nil, host names from variables are not resolved

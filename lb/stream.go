@@ -145,6 +145,7 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 		Variables: c.varTable, CertFileLoader: &c.certFiles, ConfPrefix: c.g.conf.ConfPrefix, Bind: s.Conf.ProxySettings.Bind,
 		TCPKeepalive: s.Conf.ProxySettings.SocketKeepalive, Pos: pass.Pos, ShedIdleConns: c.b.shedIdleConns,
 		ConnectTimeout: s.Conf.ProxySettings.ConnectTimeout, AllowedUnixSockets: c.g.conf.AllowedSockets(), Host: c.b.options.Host,
+		Pacer: c.b.options.Pacer,
 	}
 	s.ProxyPassValue, err = variable.CompileConfig(c.varTable, pass.URL)
 	if err != nil {

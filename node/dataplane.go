@@ -45,6 +45,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	plane := &dataPlane{syncer: syncer, api: apiServer, replication: replication, acme: acme}
 	if o.Clustered {
 		options.ClusterSync = syncer
+		options.Pacer = o.Pacer
 		options.LastFaultAt = func() time.Time { return plane.failover.LastFaultAt() }
 	}
 	balancer, err := lb.New(options)

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/yield"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/ingress/ingresscontroller"
 	"github.com/weir-lb/weir/node/process/upgrade"
@@ -126,6 +127,8 @@ type BalancerOptions struct {
 	Version string
 	// Clustered enables sharing state with other nodes.
 	Clustered bool
+	// Pacer keeps clients from delaying heartbeats. It may be nil.
+	Pacer *yield.Pacer
 
 	// These operations may need the privileged process: reading a configured file, binding a socket, removing a Unix
 	// socket, and blocking new connections to a draining port.

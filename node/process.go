@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // maxProcsOnSmallHosts caps worker_processes unless the host has more CPUs. Each processor costs memory, threads and sockets.
@@ -103,6 +104,16 @@ func (n *Node) applyProcessSettings(cfg *config.Config) error {
 	n.applyWorkerProcesses()
 	n.applyOpenFileLimit(cfg)
 	return setEnvironment(cfg.Env)
+}
+
+// startPacer returns what keeps the clients from delaying the heartbeats of a cluster's node, or nil.
+func (n *Node) startPacer() (*yield.Pacer, error) {
+	if !n.opts.ManagesProcessSettings || n.cfg.Cluster == nil {
+		return nil, nil
+	}
+	pacer, err := yield.NewPacer(n.opts.Host)
+	n.onStop("cannot stop the pacer", pacer.Close)
+	return pacer, err
 }
 
 // applyOpenFileLimit applies worker_rlimit_nofile, which a reload may change. As in nginx, failing to set it is not

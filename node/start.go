@@ -91,7 +91,10 @@ func (n *Node) start() error {
 
 // startBalancer creates the balancer, which has no configuration yet.
 func (n *Node) startBalancer() error {
-	var err error
+	pacer, err := n.startPacer()
+	if err != nil {
+		return err
+	}
 	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
 		Logs:          n.logSet,
 		Log:           n.logger.errorLogger(),
@@ -99,6 +102,7 @@ func (n *Node) startBalancer() error {
 		Host:          n.opts.Host,
 		Version:       n.opts.Version,
 		Clustered:     n.cfg.Cluster != nil,
+		Pacer:         pacer,
 		ReadFile:      n.privsep.ReadFile,
 		FileVersion:   n.privsep.FileVersion,
 		Bind:          n.privsep.Bind,

@@ -5,6 +5,7 @@ package client
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"net/netip"
 	"sync/atomic"
@@ -143,6 +144,9 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 	}
 	if first >= 'A' && first <= 'z' {
 		return true, nil
+	}
+	if c.ClosedDuringOverload() { // the client has given up in the queue; serving it would make those behind it give up too
+		return false, io.EOF
 	}
 	needsHello := h.NeedsClientHello()
 	if needsHello {

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // DialProfile describes how to make a connection. An idle connection is reused only for a profile with the same
@@ -42,7 +43,8 @@ type DialProfile struct {
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 
 	host    host.Host
-	redials bool // see ForHealthChecks
+	pacer   *yield.Pacer // may be nil
+	redials bool         // see ForHealthChecks
 }
 
 // matches reports whether connections are interchangeable between f and o.
@@ -108,6 +110,7 @@ func initStream(ctx context.Context, s *wire.Stream, nc net.Conn, f *DialProfile
 	if err := s.Init(nc); err != nil {
 		return errors.Join(err, nc.Close())
 	}
+	s.SetPacer(f.pacer)
 	if len(f.Preamble) > 0 {
 		if _, err := s.Write(f.Preamble); err != nil {
 			return errors.Join(err, s.Close())

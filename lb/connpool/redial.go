@@ -18,6 +18,7 @@ const redialInterval = 5 * time.Second
 // SYNs, so a single connect of 60 seconds fails although the network has worked for the last 28.
 func (f *DialProfile) ForHealthChecks(timeout time.Duration) *DialProfile {
 	profile := *f
+	profile.pacer = nil // a check that waits behind clients would blame its server
 	if timeout > redialInterval {
 		profile.redials = true
 		profile.ConnectTimeout = cmp.Or(f.ConnectTimeout, timeout)

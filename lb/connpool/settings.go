@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Client is the request or session for which a connection is made.
@@ -30,6 +31,7 @@ type DialOptions struct {
 	ConfPrefix         string                // base directory for relative paths from variables
 	AllowedUnixSockets *confine.Dirs         // the Unix sockets that may be dialed; nil allows all
 	Host               host.Host
+	Pacer              *yield.Pacer // may be nil
 
 	Bind                config.ProxyBind
 	TCPKeepalive        bool             // proxy_socket_keepalive
@@ -63,6 +65,7 @@ func NewSettings(o *DialOptions) (*DialSettings, error) {
 			ShedIdleConns:       o.ShedIdleConns,
 			BatchCloseSocketSet: o.BatchCloseSocketSet,
 			host:                o.Host,
+			pacer:               o.Pacer,
 		},
 	}
 	s.plainProfile.AllowedUnixSockets = o.AllowedUnixSockets

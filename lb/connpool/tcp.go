@@ -39,6 +39,7 @@ func dialTCP(ctx context.Context, to netip.AddrPort, f *DialProfile, relay *wire
 		err = relay.Connect(fd, f.ConnectTimeout, sa.connect)
 	} else {
 		err = connectAndWait(ctx, c, sa, f.ConnectTimeout)
+		f.pacer.Checkpoint()
 	}
 	if err == nil {
 		err = setNoDelay(fd)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // bodyRewriter transforms the body of one response. Each method appends the output that is ready to dst. A rewriter that is
@@ -27,6 +28,7 @@ func newRewritingWriter(r *request.Request, next request.ResponseWriter, rw body
 	o := rewritingWriterPool.Get().(*rewritingWriter)
 	o.ResponseWriter = next
 	o.r = r
+	o.pacer = r.Pacer()
 	o.bodyRewriter = rw
 	o.flusher, _ = rw.(flusher)
 	o.inputChunkSize = rewriteChunkSize
@@ -106,6 +108,7 @@ var rewritingWriterPool = sync.Pool{New: func() any { return new(rewritingWriter
 type rewritingWriter struct {
 	request.ResponseWriter
 	r              *request.Request
+	pacer          *yield.Pacer
 	bodyRewriter   bodyRewriter
 	inputChunkSize int    // input bytes per call of the rewriter
 	pendingOutput  []byte // output not yet written to the next ResponseWriter
@@ -136,6 +139,7 @@ func (o *rewritingWriter) Release() {
 
 // rewriteChunk passes the first chunk of p to the rewriter and returns the rest.
 func (o *rewritingWriter) rewriteChunk(p []byte) (rest []byte, err error) {
+	o.pacer.Checkpoint()
 	n := min(len(p), o.inputChunkSize)
 	o.needsFlush = o.flusher != nil
 	o.pendingOutput, err = o.bodyRewriter.write(o.pendingOutput, p[:n])

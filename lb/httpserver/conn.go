@@ -41,7 +41,9 @@ type conn struct {
 func (f *Front) newConn(nc net.Conn, socket *listen.Socket) (*conn, error) {
 	c := &conn{front: f}
 	c.readCallback = c.onReadable
-	return c, c.Init(f.clients, nc, socket)
+	err := c.Init(f.clients, nc, socket)
+	c.SetPacer(f.pacer)
+	return c, err
 }
 
 // attachConfigGeneration looks up the connection's listen address in configuration generation g. It returns false if g cannot

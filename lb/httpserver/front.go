@@ -45,6 +45,7 @@ type Front struct {
 	subExchangePool            sync.Pool // pool of *subrequestExchange
 	streamWorkers              multiplex.WorkerPool
 	http2YieldSlots            *yield.CPUSlots // lets busy HTTP/2 connections yield to pending network I/O; see http2Conn.maybeYieldCPU
+	pacer                      *yield.Pacer    // may be nil
 
 	currentGen          atomic.Pointer[site.Generation]
 	connsReadingHeader  atomic.Int64 // HTTP/1 connections with an incomplete request header
@@ -63,6 +64,7 @@ type Options struct {
 	Log                    *errorlog.Logger // the main error log
 	Version                string
 	Host                   host.Host
+	Pacer                  *yield.Pacer     // may be nil
 	Tasks                  *task.Supervisor // may be nil
 	CountConnsAwaitingData func() int64     // counts accepted connections that the listener has not handed over yet because they have sent no data
 	// ShedConns, if not nil, closes connections when descriptors run out, and reports whether there are any to close.
@@ -91,6 +93,7 @@ func New(o Options) (*Front, error) {
 		limitRateDisconnectWatcher: throttleWatcher,
 		shedConns:                  o.ShedConns,
 		traceRefusal:               o.TraceRefusal,
+		pacer:                      o.Pacer,
 	}
 	f.http2YieldSlots, err = yield.New(o.Host)
 	if err != nil {
@@ -99,7 +102,11 @@ func New(o Options) (*Front, error) {
 	// The callback yields, so that when many idle connections become readable at once, responses to the first requests
 	// are relayed before more are read. Otherwise all would be in flight together, each with its own stack, buffers and
 	// upstream connection.
-	f.idleWatcher, err = wire.NewIdleWatcher(o.Host, o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() })
+	f.idleWatcher, err = wire.NewIdleWatcher(o.Host, o.Tasks, func() {
+		f.http2YieldSlots.Acquire()
+		f.http2YieldSlots.Release()
+		f.pacer.Checkpoint()
+	})
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close(), f.http2YieldSlots.Close())
 	}

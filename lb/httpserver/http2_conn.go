@@ -132,6 +132,7 @@ func (m *http2Conn) park() bool {
 // parked (wait without a goroutine).
 func (m *http2Conn) onReadable(fd uintptr) bool {
 	m.maybeYieldCPU()
+	m.front.pacer.Checkpoint()
 	// Keep the pool in a variable so that the read buffer returns to it, even if m.receive switches to a newer configuration.
 	input := m.server().HTTP2ReadBuffers
 	buf := input.Get().(*[]byte)
@@ -148,6 +149,7 @@ func (m *http2Conn) onReadable(fd uintptr) bool {
 		if m.ReadConsumedAllData(n, len(*buf)) {
 			break
 		}
+		m.front.pacer.Checkpoint()
 	}
 	input.Put(buf)
 	if m.readLoopDone {

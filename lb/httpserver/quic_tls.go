@@ -20,6 +20,7 @@ type http3ConnKey struct{}
 // QUICConnContext returns the context for a QUIC connection that starts its handshake on socket. QUICTLSConfig and
 // AcceptQUIC require it.
 func (f *Front) QUICConnContext(ctx context.Context, socket *listen.Socket) context.Context {
+	f.pacer.Checkpoint() // this holds back only new connections
 	m := &http3Conn{conn: conn{front: f}}
 	m.InitQUIC(f.clients, socket)
 	m.stopHandshakeWatch = context.AfterFunc(ctx, func() {
@@ -35,6 +36,7 @@ func (f *Front) QUICTLSConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, // session tickets are handled by the per-server tls.Config that SNI selects
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			f.pacer.Checkpoint() // the key exchange and the signature follow
 			return runHandshakeCallback(f.clients.Tasks(), func() (*tls.Config, error) {
 				return hello.Context().Value(http3ConnKey{}).(*http3Conn).configForClient(hello)
 			})

@@ -11,9 +11,13 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/static"
 	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // This file tells the traces what weir has refused, and which requests still wait.
+
+// Pacer implements request.WaitHost.
+func (x *exchange) Pacer() *yield.Pacer { return x.c.front.pacer }
 
 // WaitContext implements request.WaitHost.
 func (x *exchange) WaitContext() (list *request.WaitList, id []byte, route *stats.Series) {

@@ -225,6 +225,7 @@ func (c *conn) onReadable(fd uintptr) bool {
 
 // readInput reads all available data and serves the requests in it.
 func (c *conn) readInput(fd uintptr) connStep {
+	c.front.pacer.Checkpoint()
 	if c.exchange == nil {
 		c.exchange = c.front.getExchange()
 	}
@@ -296,6 +297,9 @@ func (c *conn) serveBufferedRequests() connStep {
 		}
 		if next := c.serveRequest(); next != stepRead {
 			return next
+		}
+		if x.inputEnd > 0 {
+			c.front.pacer.Checkpoint() // between pipelined requests
 		}
 	}
 	return stepRead

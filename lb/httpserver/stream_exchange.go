@@ -75,6 +75,7 @@ func (x *streamExchange) begin(c *conn, info *client.ConnInfo, g *site.Generatio
 // serve runs one request through the phases and logs it.
 func (x *streamExchange) serve() {
 	defer x.recoverPanic()
+	x.c.front.pacer.Checkpoint()
 	x.c.requestCounters().total.Add(1)
 	x.markActive()
 	if bad := x.validateRequest(); bad != nil {

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 const (
@@ -25,6 +27,7 @@ type acceptor struct {
 	reportError func(error)
 	failure     *acceptFailure
 	fdHeadroom  fdHeadroom
+	pacer       *yield.Pacer
 }
 
 // run accepts connections until the descriptor is closed, or stop is closed and the descriptor's deadline expires. An
@@ -63,6 +66,7 @@ func (a *acceptor) repeat(stop <-chan struct{}, accept func() error) {
 
 // acceptBatch waits for connections and dispatches them.
 func (a *acceptor) acceptBatch() error {
+	a.pacer.Checkpoint()
 	limit := min(a.fdHeadroom.maxConnsToAcceptNow(), maxAcceptBatch)
 	if limit == 0 {
 		return syscall.EMFILE

@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Config holds the callbacks and settings of a [SocketSet].
@@ -40,6 +41,8 @@ type Config struct {
 	ReportError func(error)
 	// Tasks supervises the goroutines. It may be nil.
 	Tasks *task.Supervisor
+	// Pacer holds back new connections under load. It may be nil.
+	Pacer *yield.Pacer
 	// Host is the machine. A simulated one replaces Bind, and has only stream sockets.
 	Host host.Host
 	// ReusePortSockets is the number of sockets opened for an address with reuseport; 0 means GOMAXPROCS.
@@ -369,6 +372,7 @@ func (s *SocketSet) startAccepting(socket *Socket) {
 		a := &acceptor{
 			socket: socket, handleConn: s.dispatchConn, reportError: s.reportError, failure: &s.acceptFailure,
 			fdHeadroom: fdHeadroom{shedIdle: s.shedIdle, reaper: s.reaper},
+			pacer:      s.config.Pacer,
 		}
 		switch ln := l.ln.(type) {
 		case *simulatedListener:

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // fetchSettings is the compiled form of the config.ProxySettings for fetching responses. Locations that share the one share
@@ -74,6 +75,7 @@ type CompileEnv struct {
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 	Host               host.Host
+	Pacer              *yield.Pacer // may be nil
 
 	shared sharedSettings
 }

@@ -173,7 +173,7 @@ func proxyHostAndPort(p *config.ProxyPass) (host, port []byte) {
 func newConnSettings(pass *config.ProxyPass, ps *config.ProxySettings, env *CompileEnv) (*connpool.DialSettings, error) {
 	o := connpool.DialOptions{
 		Variables: env.VarTable, CertFileLoader: env.CertFiles, ConfPrefix: env.ConfPrefix, Bind: ps.Bind, TCPKeepalive: ps.SocketKeepalive, Pos: pass.Pos,
-		ShedIdleConns: env.ShedIdle, AllowedUnixSockets: env.AllowedUnixSockets, Host: env.Host,
+		ShedIdleConns: env.ShedIdle, AllowedUnixSockets: env.AllowedUnixSockets, Host: env.Host, Pacer: env.Pacer,
 	}
 	if pass.Kind.IsCGI() && !ps.CGI.KeepConn {
 		o.BatchCloseSocketSet = env.Listeners

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/activity"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // WaitCause says what a request waits for.
@@ -30,6 +31,16 @@ const maxWaitCauses = 20
 type WaitHost interface {
 	// WaitContext returns the list for the request, its $request_id or nil, and the series of its location.
 	WaitContext() (list *WaitList, id []byte, route *stats.Series)
+	// Pacer returns the pacer of the request's work, or nil.
+	Pacer() *yield.Pacer
+}
+
+// Pacer returns the pacer of r's work, or nil.
+func (r *Request) Pacer() *yield.Pacer {
+	if host, ok := r.Main().SubrequestRunner.(WaitHost); ok {
+		return host.Pacer()
+	}
+	return nil
 }
 
 // waitLog holds the waits of a client request and its subrequests. A request gets one from a pool when it first has to wait.
@@ -117,8 +128,11 @@ func (r *Request) BeginWaitAt(cause WaitCause, since int64) {
 	l.state.Since = since
 }
 
-// EndWait ends the current wait, if there is one.
-func (r *Request) EndWait() { r.EndServerWait(activity.StillWaiting) }
+// EndWait ends the current wait, if there is one. Many may end at once, so it is a checkpoint of the Pacer.
+func (r *Request) EndWait() {
+	r.EndServerWait(activity.StillWaiting)
+	r.Pacer().Checkpoint()
+}
 
 // EndServerWait is EndWait with the outcome of a wait for a server. StillWaiting means that the outcome says nothing about the server.
 func (r *Request) EndServerWait(outcome activity.WaitOutcome) {

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // Streams serves TCP and UDP sessions with the current stream configuration (Site). Its methods are safe for concurrent
@@ -25,6 +26,7 @@ type Streams struct {
 	tlsStats          *statuszone.TLSCounters
 	handOffToListener func(string, *listen.HandoffInfo) (*listen.Conn, error)
 	traceRefusal      site.RefusalTracer
+	pacer             *yield.Pacer
 	udpFlowPool       sync.Pool
 	tcpSessionPool    sync.Pool // pool of *session
 	udpFDBudget       *datagram.FDBudget
@@ -41,6 +43,7 @@ type Options struct {
 	// HandOffToListener passes a connection to another listener of this process; see listen.SocketSet.
 	HandOffToListener func(to string, h *listen.HandoffInfo) (*listen.Conn, error)
 	TraceRefusal      site.RefusalTracer // may be nil
+	Pacer             *yield.Pacer       // may be nil
 }
 
 // New returns a Streams without a Site.
@@ -51,6 +54,7 @@ func New(o Options) *Streams {
 		tlsStats:                o.TLSStats,
 		handOffToListener:       o.HandOffToListener,
 		traceRefusal:            o.TraceRefusal,
+		pacer:                   o.Pacer,
 		connsToDropWhenOutdated: map[*conn]struct{}{},
 	}
 }
@@ -148,6 +152,7 @@ func (s *Streams) Serve(nc net.Conn, socket *listen.Socket) bool {
 		s.clients.Add(nil)
 		return true
 	}
+	c.SetPacer(s.pacer)
 	if !s.clients.Add(&c.Conn) {
 		_ = c.Close() // the connection was never used, so a close error does not matter
 		site.ReleaseTunnelRef()

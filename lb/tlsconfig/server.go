@@ -90,7 +90,7 @@ func NewServer(o *ServerOptions) (*Server, error) {
 	}
 	if o.OnDemand != nil {
 		s.onDemand = &onDemandCertificates{conf: o.OnDemand, own: certificates, managedCerts: files.ManagedCerts}
-		s.config.GetCertificate = s.onDemand.getCertificate
+		s.config.GetCertificate = droppingClosedClients(s.onDemand.getCertificate)
 	}
 	s.config.SessionTicketsDisabled = o.SessionTicketsOff || o.TicketKeys == nil
 	if !s.config.SessionTicketsDisabled {
@@ -164,7 +164,7 @@ func (s *Server) OrdersOnDemand() bool { return s.onDemand != nil }
 func (s *Server) WithCertificate(getCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *Server {
 	t := *s
 	t.config = s.config.Clone()
-	t.config.GetCertificate = getCertificate
+	t.config.GetCertificate = droppingClosedClients(getCertificate)
 	return &t
 }
 
@@ -236,7 +236,7 @@ func (s *Server) setCertificates(set *certificateSet, o *ServerOptions, files *F
 			s.leafCerts = append(s.leafCerts, c.Leaf)
 		}
 	}
-	s.config.GetCertificate = set.getCertificate
+	s.config.GetCertificate = droppingClosedClients(set.getCertificate)
 	return nil
 }
 

@@ -4,6 +4,8 @@ import (
 	"crypto"
 	"crypto/rsa"
 	"crypto/sha256"
+	"crypto/tls"
+	"net"
 	"runtime"
 	"testing"
 	"time"
@@ -55,5 +57,34 @@ func TestRSASigningIsThrottled(t *testing.T) {
 		if <-signed != nil {
 			t.Error("signing failed after shutdown")
 		}
+	}
+}
+
+// closedClient is a connection whose client has given up.
+type closedClient struct{ net.Conn }
+
+func (closedClient) PeerClosed() bool { return true }
+
+func TestHandshakeOfClosedClientStopsWaitingForSlot(t *testing.T) {
+	t.Parallel()
+	slots, err := yield.New(host.Host{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slots.Close()
+	for range runtime.GOMAXPROCS(0) {
+		slots.Acquire()
+	}
+	s, err := NewServer(&ServerOptions{KeyPairs: []KeyPair{testKeyPair("rsa.crt", "rsa-pkcs1.key")}, FileLoader: &FileLoader{RSALimiter: slots}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := s.config.GetCertificate(&tls.ClientHelloInfo{Conn: closedClient{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer time.AfterFunc(time.Minute, slots.Release).Stop()
+	if _, err := c.PrivateKey.(crypto.Signer).Sign(nil, make([]byte, sha256.Size), crypto.SHA256); err != errClientClosed {
+		t.Errorf("got %v, want %v", err, errClientClosed)
 	}
 }

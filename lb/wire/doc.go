@@ -25,6 +25,7 @@
 //	raw.go       the raw system calls
 //	stream.go    Stream: a Socket with optional TLS, whose records are buffered in recordconn.go
 //	splice.go    socket-to-socket copies through pipe.go; sendfile.go copies from a file
+//	pace.go      waiting behind heartbeats under load
 //	ack.go       prompt ACKs while a connection is set up
 //	window.go    the TCP receive window
 //	keepalive.go detecting peers that have lost their network

@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+
+	"github.com/weir-lb/weir/lb/yield"
 )
 
 // splicePipe is a kernel buffer that moves data between two sockets without copying it to user space.
@@ -17,6 +19,7 @@ type splicePipe struct {
 	readyCallback  func(fd uintptr) bool // p.spliceFrom, stored once to avoid allocating a method value
 	maxSpliceBytes int
 	spliceErr      error
+	pacer          *yield.Pacer // of the source
 }
 
 // pipeSize is the pipe capacity, large enough to move a typical body in a few splices.
@@ -75,6 +78,7 @@ func splice(from, to uintptr, n int) (int, error) {
 // fill waits for data on src and splices up to n bytes into the empty pipe.
 func (p *splicePipe) fill(src *Socket, n int64) error {
 	p.maxSpliceBytes = int(min(n, pipeSize))
+	p.pacer = src.pacer()
 	if err := src.Serve(p.readyCallback); err != nil {
 		return err
 	}
@@ -83,6 +87,7 @@ func (p *splicePipe) fill(src *Socket, n int64) error {
 
 // spliceFrom splices data from socket fd into the pipe. fill calls it when the socket may be readable.
 func (p *splicePipe) spliceFrom(fd uintptr) bool {
+	p.pacer.Checkpoint()
 	p.bufferedBytes, p.spliceErr = splice(fd, uintptr(p.writeFD), p.maxSpliceBytes)
 	if p.bufferedBytes == 0 && p.spliceErr == nil {
 		p.spliceErr = io.ErrUnexpectedEOF

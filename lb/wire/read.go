@@ -28,6 +28,7 @@ func (s *Socket) Serve(ready func(fd uintptr) bool) error {
 		if err == nil {
 			return nil
 		}
+		s.pacer().Checkpoint() // thousands of timers may fire at once
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return s.mapClosedError(err)
 		}
@@ -106,6 +107,7 @@ func (r *readOp) tryRead(fd uintptr) bool {
 		r.writeBuf = nil
 		return r.err != nil
 	}
+	r.s.pacer().Checkpoint()
 	if r.buffers != nil {
 		r.readBuf = r.buffers.AcquireBuffer()
 	}
@@ -124,6 +126,7 @@ func (r *readOp) tryRead(fd uintptr) bool {
 func (s *Socket) PeekByte() (first byte, err error) {
 	var peekErr error
 	err = s.Serve(func(fd uintptr) bool {
+		s.pacer().Checkpoint()
 		first, peekErr = peekNonblocking(fd)
 		return peekErr != syscall.EAGAIN
 	})

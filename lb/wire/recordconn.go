@@ -194,6 +194,13 @@ func (c *tlsRecordConn) hasUnsentRecords() bool {
 
 func (c *tlsRecordConn) Close() error { return c.socket.Close() }
 
+// PeerClosed lets a callback of the handshake, which gets c, find out whether the peer has given up.
+// It follows a wait, so it is a checkpoint.
+func (c *tlsRecordConn) PeerClosed() bool {
+	c.socket.pacer().Checkpoint()
+	return c.socket.PeerClosed()
+}
+
 // The deadline methods do nothing, because the Socket's timeouts apply.
 func (c *tlsRecordConn) SetDeadline(time.Time) error      { return nil }
 func (c *tlsRecordConn) SetReadDeadline(time.Time) error  { return nil }

@@ -208,6 +208,7 @@ func (s *Stream) ReadLoop(handle func(p []byte) error, deadline func() (until in
 		buf := readBufferPool.Get().(*[16 << 10]byte)
 		defer readBufferPool.Put(buf)
 		for {
+			s.pacer().Checkpoint()
 			n, err := s.ReadNow(fd, buf[:])
 			if err == syscall.EAGAIN {
 				return false

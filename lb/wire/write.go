@@ -58,6 +58,7 @@ func (s *Socket) writeBlocking(p []byte, n int) (int, error) {
 		s.beginWriteWait()
 		m, err := s.conn.Write(p[n:min(len(p), n+chunk)])
 		s.endWriteWait(m)
+		s.pacer().Checkpoint()
 		n += m
 		err = mapTimeoutError(err)
 		if slow := err == ErrTimeout && m > 0; err != nil && !slow {

@@ -4,6 +4,8 @@
 // CPU-heavy tasks before noticing a single response. Each task therefore takes a slot, and releases it through an
 // eventfd. The release arrives as a network poller event, after those already pending, and only then is the slot free
 // for the next task.
+//
+// In a cluster, a Pacer also bounds all client work between two polls, so that heartbeats do not wait behind it (pacer.go).
 package yield
 
 import (
@@ -26,12 +28,14 @@ type CPUSlots struct {
 }
 
 // New returns a CPUSlots with all slots free. The caller must close it.
-func New(h host.Host) (*CPUSlots, error) {
+func New(h host.Host) (*CPUSlots, error) { return newSlots(h, runtime.GOMAXPROCS(0)) }
+
+func newSlots(h host.Host, n int) (*CPUSlots, error) {
 	fd, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)
 	}
-	s := &CPUSlots{freeSlots: make(chan struct{}, runtime.GOMAXPROCS(0)), eventFD: h.Poll(fd, "yield")}
+	s := &CPUSlots{freeSlots: make(chan struct{}, n), eventFD: h.Poll(fd, "yield")}
 	s.eventFDConn, _ = s.eventFD.SyscallConn() // fails only for a nil file
 	s.addFreeSlots(uint64(cap(s.freeSlots)))
 	go func() {
@@ -50,19 +54,27 @@ func (s *CPUSlots) Close() error { return s.eventFD.Close() }
 // Acquire waits for a free slot. The caller must call Release.
 func (s *CPUSlots) Acquire() { <-s.freeSlots }
 
+// AcquireWithin is like Acquire, but gives up after timeout. It reports whether it has taken a slot.
+func (s *CPUSlots) AcquireWithin(timeout time.Duration) bool {
+	select {
+	case <-s.freeSlots: // fast path without a timer
+		return true
+	default:
+	}
+	select {
+	case <-s.freeSlots:
+		return true
+	case <-time.After(timeout):
+		return false
+	}
+}
+
 // Yield waits up to timeout for a slot and releases it immediately. This limits the goroutines that proceed between two
 // network polls to GOMAXPROCS.
 func (s *CPUSlots) Yield(timeout time.Duration) {
-	select {
-	case <-s.freeSlots: // fast path without a timer
-	default:
-		select {
-		case <-s.freeSlots:
-		case <-time.After(timeout):
-			return
-		}
+	if s.AcquireWithin(timeout) {
+		s.Release()
 	}
-	s.Release()
 }
 
 // Release frees a slot taken by Acquire. The slot becomes available only when the Go runtime next polls the network, so
