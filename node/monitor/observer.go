@@ -22,6 +22,7 @@ type observer struct {
 	svc *Service
 
 	recordedGeneration uint64 // the configuration at the last record; used only by run
+	pauses             pauseDetector
 
 	mu                  sync.Mutex
 	problemTracker      problemTracker
@@ -54,7 +55,7 @@ const (
 func (m *observer) run(ctx context.Context) {
 	env := m.svc.env
 	m.svc.balancer.OnDiscoveryChange(m.svc.recordDiscoveryChange)
-	for awaitNextSecond(ctx, 0) {
+	for m.pauses.awaitNextSecond(ctx) {
 		// The sample belongs to the second that has just ended. A node that restarts may have recorded its first second before,
 		// and an archive accepts each second only once, so those requests count in the next one.
 		second := time.Now().Truncate(time.Second).Add(-time.Second)
@@ -189,8 +190,16 @@ func (m *observer) recordChanges(o *nodeHealthSnapshot, isSettled bool) (message
 	holders := maps.Clone(m.problemTracker.States)
 	for _, e := range m.problemTracker.update(o, o.findings, isSettled) {
 		m.svc.RecordEvent(e)
-		if previous := holders[e.Kind+e.Object]; previous != "" && isSettled {
+		previous := holders[e.Kind+e.Object]
+		if previous != "" && isSettled {
 			messages = append(messages, "cluster change: "+e.Text+", in place of node "+previous)
+		}
+		if e.Kind != history.VirtualIPEvent || previous != o.status.Node {
+			continue
+		}
+		if cause, ok := m.pauses.explainMove(o, e.Object); ok {
+			m.svc.RecordEvent(cause)
+			messages = append(messages, "cluster change: "+cause.Text)
 		}
 	}
 	var problems []admin.Problem
