@@ -106,6 +106,12 @@ func (n *Network) Partition(groups ...[]*Host) {
 	})
 }
 
+// Freeze makes the switch forward nothing, until thaw is called. The hosts keep their links.
+func (n *Network) Freeze() (thaw func()) {
+	n.ns.ip("link set switch down")
+	return func() { n.ns.ip("link set switch up") }
+}
+
 // Heal removes all blocks and packet loss. Unplugged hosts stay unplugged.
 func (n *Network) Heal() {
 	n.updateRules(func() {

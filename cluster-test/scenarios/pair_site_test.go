@@ -117,6 +117,11 @@ vrrp_instance site {
 }
 `
 
+func keepalivedArgs(n *harness.Node) []string {
+	return []string{"--dont-fork", "--log-console", "--no-syslog", "--vrrp", "--use-file", n.Path("keepalived.conf"),
+		"--pid", n.Path("keepalived.pid"), "--vrrp_pid", n.Path("vrrp.pid")}
+}
+
 // startKeepalived starts keepalived and a standalone weir on each node.
 func (s *pairSite) startKeepalived() {
 	for i, m := range s.machines {
@@ -128,8 +133,7 @@ func (s *pairSite) startKeepalived() {
 		p, err := process.Start(process.Options{
 			Name:    "keepalived",
 			Program: program.Require(s.T, "keepalived"),
-			Args: []string{"--dont-fork", "--log-console", "--no-syslog", "--vrrp", "--use-file", m.Path("keepalived.conf"),
-				"--pid", m.Path("keepalived.pid"), "--vrrp_pid", m.Path("vrrp.pid")},
+			Args:    keepalivedArgs(m.Node),
 			LogFile: m.Path("keepalived.log"),
 			Command: m.Host.Command,
 		})
