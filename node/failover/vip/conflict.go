@@ -188,11 +188,15 @@ func (h *localVIPState) resolveConflict(self vipContender, holder, rival receive
 		grace = upgradeGracePeriod
 	}
 	isOutranked := rival.rank > self.rank && rival.beats(self) && !isRankOutdated
-	if isOutranked && time.Since(h.acquiredAt) > grace {
-		return "this node cannot reach the cluster, and host " + rival.mac + ", which has better connectivity, is taking over the IP"
+	var reason string
+	switch {
+	case isOutranked && time.Since(h.acquiredAt) > grace:
+		reason = "this node cannot reach the cluster, and host " + rival.mac + ", which has better connectivity, is taking over the IP"
+	case worseFor >= lossYieldDelay && rival.mac != "":
+		reason = "this node cannot reach upstream servers that clients use, and host " + rival.mac + ", which can, is taking over the IP"
 	}
-	if worseFor >= lossYieldDelay && rival.mac != "" {
-		return "this node cannot reach upstream servers that clients use, and host " + rival.mac + ", which can, is taking over the IP"
+	if reason != "" && rival.state == netif.Holding { // it may not hear this machine, and would then announce nothing
+		h.conflictWinnerMAC = rival.mac
 	}
-	return ""
+	return reason
 }
