@@ -217,13 +217,7 @@ func TestNodeWithoutBackendsKeepsRequests(t *testing.T) {
 				if !hasMoved {
 					preferred.MustRun("node", "up")
 				}
-				c.AwaitWithin(15*time.Second, "the withdrawal", func() error {
-					response := impaired.Get("/") // the node notices the fault by a request
-					if impaired.Get("/ready") == "ready" {
-						return errors.New(response)
-					}
-					return nil
-				})
+				awaitWithdrawal(c, impaired)
 				_ = idle.SetDeadline(time.Now().Add(3 * time.Second))
 				if _, err := idle.in.ReadByte(); err != io.EOF {
 					c.T.Errorf("the idle connection was not closed: %v", err)
@@ -235,4 +229,48 @@ func TestNodeWithoutBackendsKeepsRequests(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFirstConnectionSurvivesLossOfClusterNetwork(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		holder := startVIPSite(c, "")
+		upload := startVIPUpload(c)
+		for _, other := range c.Others(holder) {
+			for _, protocol := range []string{"tcp", "udp"} {
+				holder.Inject(simhost.Fault{Calls: simhost.Traffic, Peer: other.Machine, Protocol: protocol, Hang: true})
+			}
+		}
+		awaitVIPMove(c, holder)
+		checkAllComplete([]*longRequest{upload}, 20*time.Second)
+	})
+}
+
+func TestNodeThatIsNotReadyAwaitsHolder(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		holder := startVIPSite(c, "")
+		impaired := c.Others(holder)[0]
+		impaired.Inject(simhost.Fault{Calls: simhost.Send, Protocol: "tcp", Port: 8080, Err: syscall.EHOSTUNREACH})
+		awaitWithdrawal(c, impaired)
+		uploads := startVIPUploads(c)
+		replug := holder.Unplug()
+		time.Sleep(8 * time.Second)
+		if !slices.Contains(c.Holders(nodetest.VirtualIP), impaired) {
+			c.T.Error("the address has not moved")
+		}
+		replug()
+		checkAllComplete(uploads, 8*time.Second)
+	})
+}
+
+func awaitWithdrawal(c *nodetest.Cluster, n *nodetest.Node) {
+	c.T.Helper()
+	c.AwaitWithin(15*time.Second, "the withdrawal", func() error {
+		response := n.Get("/") // the node notices the fault by a request
+		if n.Get("/ready") == "ready" {
+			return errors.New(response)
+		}
+		return nil
+	})
 }

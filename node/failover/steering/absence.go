@@ -52,8 +52,11 @@ func (s *Service) awaits(a *address, id string) bool {
 	if way == nil || !s.offerOf(a, id).IsActive {
 		return false
 	}
-	hasEnded := p.endedAt.After(p.heardAt) && p.endedAt.After(way.returnedAt)
-	return !a.isSilent(p, way) || (way.awayFor < awayLimit && !hasEnded)
+	return !a.isSilent(p, way) || (way.awayFor < awayLimit && !p.hasEnded(way))
+}
+
+func (p *peer) hasEnded(way *path) bool {
+	return p.endedAt.After(p.heardAt) && p.endedAt.After(way.returnedAt)
 }
 
 // looksFor reports whether this node must find out if a peer is away.

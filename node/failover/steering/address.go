@@ -4,7 +4,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -27,16 +26,16 @@ type address struct {
 	hasHook     bool
 
 	isHeld        bool
-	isAssigned    bool        // the node holds it, or is about to
-	hasLong       atomic.Bool // the node has recently had long connections; publishConnections sets it
-	joinedAt      time.Time   // since when the node has wanted a share, or zero
-	serves        bool        // it offers to take one
-	servedAt      time.Time   // when serves was last true
-	kept          *keeping    // nil unless connections remain that the node no longer attracts
-	hasHadClients bool        // since the node has started
-	activeAt      time.Time   // when isActive was last true
-	offeringAt    time.Time   // when isOffering was last true
-	closeReason   string      // why the last move has closed the connections, or ""
+	isAssigned    bool      // the node holds it, or is about to
+	acquiredAt    time.Time // when isHeld has last become true
+	joinedAt      time.Time // since when the node has wanted a share, or zero
+	serves        bool      // it offers to take one
+	servedAt      time.Time // when serves was last true
+	kept          *keeping  // nil unless connections remain that the node no longer attracts
+	hasHadClients bool      // since the node has started
+	activeAt      time.Time // when isActive was last true
+	offeringAt    time.Time // when isOffering was last true
+	closeReason   string    // why the last move has closed the connections, or ""
 
 	link          netif.SteeringLink
 	hasRoute      bool      // to clients in other networks
@@ -107,11 +106,8 @@ func (a *address) isActive() bool {
 // holds reports whether the node holds the virtual IP, and is not about to release it.
 func (a *address) holds() bool { return a.isHeld && a.kept == nil }
 
-// holdsLong reports whether the node holds the virtual IP, and has connections for which a successor should wait.
-func (a *address) holdsLong() bool { return a.holds() && a.hasLong.Load() }
-
 // isOffering reports whether the other nodes need this one's offer.
-func (a *address) isOffering() bool { return a.isActive() || a.holdsLong() }
+func (a *address) isOffering() bool { return a.isActive() || a.holds() }
 
 // getsClients reports whether routers send the clients' packets to this node.
 func (a *address) getsClients() bool { return a.holds() || (a.isRouted && a.serves) }
@@ -123,6 +119,7 @@ func (s *Service) updateRole(a *address, f *facts) {
 	a.isAssigned = a.isHeld || slices.Contains(f.assigned, a.addr)
 	switch {
 	case a.isHeld && !wasHeld:
+		a.acquiredAt = time.Now()
 		a.closeReason = ""
 		a.fault = pathFault{}
 	case wasHeld && !a.isHeld && a.kept == nil && slices.Contains(f.holding.Kept, a.addr):
@@ -195,7 +192,7 @@ func (a *address) offer() offer {
 		IsActive:    a.isActive(),
 		IsNew:       !a.hasHadClients && !a.serves && a.kept == nil,
 		Holds:       a.holds(),
-		HoldsLong:   a.holdsLong(),
+		Stands:      a.holds(),
 		Distributes: a.distributes,
 		Serves:      a.serves,
 		HasRoute:    a.hasRoute,

@@ -18,10 +18,7 @@ const rpcComparison = "steering-comparison"
 
 const (
 	comparisonInterval = time.Second
-	// stallTime is how long a handshake must have waited for the client to count as stalled. The kernel has repeated its part by then.
-	stallTime = 1900 * time.Millisecond
-	// maxHalfOpen and maxComparedClients bound the work that a flood causes.
-	maxHalfOpen        = 1024
+	// maxComparedClients bounds the work that a flood causes.
 	maxComparedClients = 64
 )
 
@@ -53,49 +50,6 @@ type comparisonResult struct {
 	referenceID   string
 	beganAt       time.Time
 	receivedBytes uint64 // by this node, before the call
-}
-
-// halfOpenLog has the time at which each half-open connection of an address was first seen.
-type halfOpenLog struct {
-	seenAt    map[netif.Flow]time.Time
-	beganAt   time.Time // of the first scan of the present series
-	scannedAt time.Time
-}
-
-// scanHalfOpen updates the log, unless that is recent.
-func (s *Service) scanHalfOpen(a *address) {
-	log := &a.halfOpen
-	age := time.Since(log.scannedAt)
-	if age < comparisonInterval*3/4 || s.steerer == nil {
-		return
-	}
-	if age > 3*comparisonInterval {
-		*log = halfOpenLog{beganAt: time.Now()}
-	}
-	flows, _ := s.steerer.HalfOpen(a.addr, a.ports.TCP) // without sock_diag, no handshake stalls
-	seenAt := map[netif.Flow]time.Time{}
-	for _, f := range flows {
-		if at, isKnown := log.seenAt[f]; isKnown {
-			seenAt[f] = at
-		}
-	}
-	for _, f := range flows {
-		if _, isKnown := seenAt[f]; !isKnown && len(seenAt) < maxHalfOpen {
-			seenAt[f] = time.Now()
-		}
-	}
-	log.seenAt = seenAt
-	log.scannedAt = time.Now()
-}
-
-// clients returns the client of each connection that was first seen after a time, and has waited for at least minWait.
-func (l *halfOpenLog) clients(after time.Time, minWait time.Duration) (clients []netip.Addr) {
-	for f, at := range l.seenAt {
-		if at.After(after) && l.scannedAt.Sub(at) >= minWait {
-			clients = append(clients, f.Client.Addr())
-		}
-	}
-	return clients
 }
 
 // referenceOf returns the ID of the node with which this one compares its connections, or "".
@@ -187,6 +141,6 @@ func (s *Service) describeHandshakes(a *address, request *comparisonRequest, res
 	response.KnownClients = distinct(response.KnownClients)
 	s.scanHalfOpen(a)
 	if a.halfOpen.scannedAt.Sub(a.halfOpen.beganAt) >= stallTime {
-		response.Stalled = new(len(a.halfOpen.clients(time.Time{}, stallTime)))
+		response.Stalled = new(a.halfOpen.numStalled())
 	}
 }

@@ -6,8 +6,8 @@
 // only if the node has restarted or has been away for awayLimit, at an operator's time limit, or if their clients no longer answer.
 //
 // A node is active for an address while it may have connections whose packets arrive elsewhere. It then exchanges offers with all
-// other nodes, and they probe the paths between them. A holder with long connections exchanges offers too, so that the others can count it
-// as active when it falls silent. While no node is active, the kernel has no rules.
+// other nodes, and they probe the paths between them. A holder sends a standing offer, so that the others can count it as active
+// when it falls silent. While no node is active, the kernel has no rules.
 //
 //	service.go     the loop, and its start and end
 //	address.go     this node's role for an address
@@ -20,7 +20,8 @@
 //	publish.go     the list of connections that each node sends to its successors, and lists.go their copies
 //	absence.go     what a successor does with such a list while its owner is silent
 //	prompt.go      telling clients that their connections are lost
-//	fault.go       leaving the distribution when connections fail on this node but not on the holder; comparison.go asks the holder
+//	fault.go       leaving the distribution when connections fail on this node but not on the holder
+//	comparison.go  asking the holder how its connections fare; halfopen.go finds the stalled handshakes
 //	acks.go        closing the kept connections whose packets no longer pass
 //	handover.go    the state for an upgrade
 //	status.go      routes, problems and metrics

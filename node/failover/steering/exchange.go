@@ -68,12 +68,12 @@ func (p *peer) offerFor(addr netip.Addr) offer {
 // isResponsive reports whether the peer's offers are up to date.
 func (p *peer) isResponsive() bool { return p.isAlive && p.err == nil }
 
-// offerOf returns the offer of a peer. A holder with long connections counts as active when it may be losing the address, because it may be
+// offerOf returns the offer of a peer. A holder counts as active when it may be losing the address, because it may be
 // unable to say so.
 func (s *Service) offerOf(a *address, id string) offer {
 	p := s.peer(id)
 	o := p.offerFor(a.addr)
-	if o.HoldsLong && !o.IsActive && (a.isAssigned || !p.isAlive || a.lists[id].hasJustStopped()) {
+	if o.Stands && !o.IsActive && (a.isAssigned || !p.isAlive || a.lists[id].hasJustStopped()) {
 		o.IsActive = true
 		o.Holds = !a.isAssigned
 	}
@@ -88,7 +88,7 @@ func (p *peer) receive(offers nodeOffers) {
 }
 
 func (n *nodeOffers) hasConnections() bool {
-	return slices.ContainsFunc(n.Offers, func(o offer) bool { return o.IsActive || o.HoldsLong })
+	return slices.ContainsFunc(n.Offers, func(o offer) bool { return o.IsActive || o.Stands })
 }
 
 func (s *Service) isPeerActive(id string) bool {
@@ -141,7 +141,7 @@ func (s *Service) needsOffer(a *address, id string, isMember bool) bool {
 		return false
 	case way != nil && (!a.isSilent(p, way) || s.awaits(a, id)): // its kernel answers, as during its upgrade, or it may return
 		return true
-	case o.HoldsLong && !o.IsActive:
+	case o.Stands && !o.IsActive:
 		return p.isAlive || (way == nil && time.Since(p.lostAt) < offerLifetime)
 	}
 	return isMember && !o.IsActive && a.isOffering() // it may take the address while this node cannot reach it

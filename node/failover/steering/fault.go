@@ -113,9 +113,9 @@ func (s *Service) checkHandshakes(a *address, results []comparisonResult) (since
 		return since, nil
 	}
 	s.scanHalfOpen(a)
-	var after time.Time
-	if isRetry { // the handshakes of the last attempt are still there
-		after = a.joinedAt.Add(updateInterval)
+	after := since // none of the later ones has completed
+	if isRetry {   // the handshakes of the last attempt are still there
+		after = since.Add(updateInterval)
 	}
 	stalled := a.halfOpen.clients(after, stallTime)
 	for _, r := range results {

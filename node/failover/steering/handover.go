@@ -24,10 +24,9 @@ type handoverState struct {
 }
 
 type handedOverAddress struct {
-	Serves  bool             `json:"serves,omitempty"`
-	Kept    *keeping         `json:"kept,omitempty"`
-	Paths   map[string]*path `json:"paths,omitempty"`
-	HasLong bool             `json:"has_long,omitempty"`
+	Serves bool             `json:"serves,omitempty"`
+	Kept   *keeping         `json:"kept,omitempty"`
+	Paths  map[string]*path `json:"paths,omitempty"`
 }
 
 // Handover implements admin.HandoverSource.
@@ -50,7 +49,7 @@ func (s *Service) save(w io.Writer) error {
 		}
 	}
 	for _, a := range s.addresses {
-		state.Addresses[a.addr] = handedOverAddress{Serves: a.serves, Kept: a.kept, Paths: a.paths, HasLong: a.hasLong.Load()}
+		state.Addresses[a.addr] = handedOverAddress{Serves: a.serves, Kept: a.kept, Paths: a.paths}
 	}
 	return json.NewEncoder(w).Encode(state)
 }
@@ -71,7 +70,6 @@ func (s *Service) load(text []byte) error {
 		inherited := state.Addresses[a.addr]
 		a.serves = inherited.Serves
 		a.kept = inherited.Kept
-		a.hasLong.Store(inherited.HasLong)
 		a.paths = map[string]*path{}
 		for id, way := range inherited.Paths {
 			if way != nil {

@@ -166,17 +166,15 @@ func (s *Service) closeBorrowedPorts(a *address) {
 		return
 	}
 	a.kept.hasClosedBorrowed = true
-	numClosed := 0
+	hasClosed := false
 	s.balancer.CloseClients(func(c lb.Client) bool {
 		matches := c.Local.Addr() == a.addr && a.borrowedPorts[c.Local.Port()]
-		if matches {
-			numClosed++
-		}
+		hasClosed = hasClosed || matches
 		return matches
 	})
-	if numClosed > 0 && a.closeReason == "" {
+	if hasClosed && a.closeReason == "" {
 		a.closeReason = `on some ports, "proxy_bind" uses an address whose packets only the holder receives`
-		s.logf(errorlog.Error, a, "the move closes %d connections: %s", numClosed, a.closeReason)
+		s.logf(errorlog.Error, a, "the move closes its connections: %s", a.closeReason)
 	}
 }
 
@@ -199,7 +197,7 @@ func (s *Service) countKept(a *address) {
 	if k.connections > 0 || s.steerer == nil {
 		return
 	}
-	flows, err := s.steerer.Connections(a.addr, a.ports.TCP, k.isYoung())
+	flows, err := s.steerer.Connections(a.addr, a.ports.without(a.borrowedPorts).TCP, k.isYoung())
 	k.connections = len(flows)
 	// The kernel does not know the QUIC connections of an old process. Without sock_diag, it tells of no connection at all.
 	if len(a.quicIDs) > 1 || (err != nil && s.opts.HasOldProcesses()) {

@@ -70,15 +70,15 @@ func (s *Service) updateKernel(a *address, f *facts) {
 // hasPlan reports whether the Steerer may be asked about an address.
 func (s *Service) hasPlan(a *address) bool { return a.plan.Addr.IsValid() && s.steerer != nil }
 
-// standBy removes the plan. It keeps this node's offer up to date while a holder has long connections.
+// standBy removes the plan. It keeps this node's offer up to date while any node holds the address.
 func (s *Service) standBy(a *address, f *facts) {
 	a.paths = nil
 	a.err = nil
 	a.failing.Update(false)
 	s.removeUnneededPlan(a)
-	isNeeded := a.holdsLong()
+	isNeeded := a.holds()
 	for _, p := range s.peers {
-		isNeeded = isNeeded || p.offerFor(a.addr).HoldsLong
+		isNeeded = isNeeded || p.offerFor(a.addr).Stands
 	}
 	if !isNeeded {
 		a.linkAt = time.Time{}

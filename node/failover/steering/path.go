@@ -58,6 +58,11 @@ func (a *address) isSilent(p *peer, way *path) bool {
 	if a.isCutOff || time.Since(a.cutOffAt) < reconnectionGrace {
 		return false
 	}
+	o := p.offerFor(a.addr)
+	isTakingOver := o.Stands && !o.IsActive && (!a.isHeld || time.Since(a.acquiredAt) < lingerPeriod)
+	if isTakingOver && way.isPresent() && !p.hasEnded(way) { // a holder returns probes only once it has lost the address
+		return false
+	}
 	return way.Misses >= missesUntilSilent || (!p.isAlive && way.Misses >= missesUntilNoShare)
 }
 

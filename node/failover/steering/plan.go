@@ -21,7 +21,7 @@ type offer struct {
 	IsActive    bool `json:"active,omitempty"`      // it may have connections whose packets arrive elsewhere
 	IsNew       bool `json:"new,omitempty"`         // it has had no connections yet, and may not know all nodes
 	Holds       bool `json:"holds,omitempty"`       // it holds the virtual IP
-	HoldsLong   bool `json:"holds_long,omitempty"`  // it also has long connections, and keeps them if it loses the address
+	Stands      bool `json:"stands,omitempty"`      // it also keeps its connections if it loses the address without notice
 	Distributes bool `json:"distributes,omitempty"` // it has "distribute"
 	Serves      bool `json:"serves,omitempty"`      // it takes a share of the new connections
 	HasRoute    bool `json:"has_route,omitempty"`   // it has a default route

@@ -1,6 +1,7 @@
 package steering
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -31,8 +32,6 @@ const (
 	recipientRetryInterval = 5 * time.Second
 	// oldProcessScanInterval is the time between two looks at the connections of old processes.
 	oldProcessScanInterval = 2 * time.Second
-	// longMemory is how long a node counts as having long connections after the last one has ended.
-	longMemory = time.Minute
 )
 
 // listPublisher sends the connections of one address.
@@ -40,9 +39,7 @@ type listPublisher struct {
 	addr        netip.Addr
 	connections map[flowKey]listedConnection
 	round       uint32
-	roundAt     time.Time
 	recipients  [numRecipients]recipient
-	hadLongAt   time.Time
 
 	ofOldProcesses map[flowKey]bool // nil until they have been read
 	scannedAt      time.Time
@@ -75,7 +72,6 @@ func (s *Service) publishConnections(ctx context.Context) {
 		served := s.snapshot.Load().served
 		maps.DeleteFunc(publishers, func(addr netip.Addr, _ *listPublisher) bool { return served[addr] == nil })
 		if len(served) == 0 {
-			s.noteLongConnections(publishers)
 			continue
 		}
 		for addr := range served {
@@ -83,10 +79,8 @@ func (s *Service) publishConnections(ctx context.Context) {
 				publishers[addr] = &listPublisher{addr: addr, connections: map[flowKey]listedConnection{}}
 			}
 			publishers[addr].round++
-			publishers[addr].roundAt = time.Now()
 		}
 		s.listConnections(publishers)
-		s.noteLongConnections(publishers)
 		budgets := map[string]int{}
 		for addr, p := range publishers {
 			if len(p.connections) == 0 {
@@ -104,25 +98,14 @@ func (s *Service) publishConnections(ctx context.Context) {
 	}
 }
 
-func (s *Service) noteLongConnections(publishers map[netip.Addr]*listPublisher) {
-	for _, a := range s.addresses {
-		p := publishers[a.addr]
-		hasLong := p != nil && time.Since(p.hadLongAt) < longMemory
-		if hadLong := a.hasLong.Swap(hasLong); hadLong != hasLong {
-			s.wakeLoop()
-		}
-	}
-}
-
 func (s *Service) listConnections(publishers map[netip.Addr]*listPublisher) {
 	acceptedBefore := time.Now().Add(-minListedAge)
 	for c := range s.balancer.Clients() {
+		if c.IsUDP || c.Start.After(acceptedBefore) {
+			continue
+		}
 		flow := netif.Flow{Client: c.Remote, Port: c.Local.Port()}
-		switch p := publishers[c.Local.Addr()]; {
-		case p == nil || c.Start.After(acceptedBefore):
-		case c.IsUDP:
-			p.hadLongAt = p.roundAt
-		case flow.IsValidFor(p.addr):
+		if p := publishers[c.Local.Addr()]; p != nil && flow.IsValidFor(p.addr) {
 			p.see(keyOf(flow), c.Work)
 		}
 	}
@@ -171,7 +154,6 @@ func (p *listPublisher) see(key flowKey, work client.Work) {
 	c.state = flowShort
 	if work == client.FirstWork || (work != client.NoWork && work == c.work) {
 		c.state = flowLong
-		p.hadLongAt = p.roundAt
 	}
 	c.work = work
 	c.seenInRound = p.round
@@ -185,7 +167,7 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 	}
 	_, others := s.failover.Nodes()
 	for range numRecipients {
-		next := placement.AssignVIPs(others)[addr]
+		next := cmp.Or(placement.AssignVIPs(others)[addr], lastResortOf(addr, others))
 		if next == "" {
 			break
 		}
@@ -193,6 +175,16 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 		others = slices.DeleteFunc(others, func(n placement.Node) bool { return n.ID == next })
 	}
 	return ids
+}
+
+// lastResortOf returns a node that is not ready, but would take an address if it were left alone; or "".
+func lastResortOf(addr netip.Addr, nodes []placement.Node) string {
+	for _, n := range nodes {
+		if _, canHold := n.Claim(addr); canHold && n.Alive {
+			return n.ID
+		}
+	}
+	return ""
 }
 
 // setRecipients replaces the recipients that are not in ids. Their copies expire.

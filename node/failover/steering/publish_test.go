@@ -15,6 +15,7 @@ type listPair struct {
 	t         *testing.T
 	publisher *listPublisher
 	recipient *address
+	work      client.Work // of all connections
 }
 
 func newListPair(t *testing.T, addr string) *listPair {
@@ -38,7 +39,7 @@ func (p *listPair) key(i int) flowKey {
 func (p *listPair) round(first, end int, isLost bool) (size int) {
 	p.publisher.round++
 	for i := first; i < end; i++ {
-		p.publisher.see(p.key(i), client.NoWork)
+		p.publisher.see(p.key(i), p.work)
 	}
 	m := p.publisher.nextMessage(0, map[string]int{})
 	p.publisher.dropEnded()
@@ -130,4 +131,27 @@ func FuzzListMessage(f *testing.F) {
 			t.Errorf("%x is encoded again as %x", b, m.encode())
 		}
 	})
+}
+
+// A connection that is busy whenever the publisher looks may still serve only short requests.
+func TestOnlyLastingWorkIsLong(t *testing.T) {
+	t.Parallel()
+	p := newListPair(t, "10.0.0.200")
+	for round, step := range []struct {
+		work client.Work
+		want flowState
+	}{
+		{work: client.FirstWork, want: flowLong},
+		{work: client.NoWork, want: flowShort},
+		{work: client.NoWork, want: flowShort},
+		{work: 7, want: flowShort},
+		{work: 11, want: flowShort},
+		{work: 11, want: flowLong},
+	} {
+		p.work = step.work
+		p.round(0, 1, false)
+		if got := p.recipient.lists["owner"].connections[p.key(0)]; got != step.want {
+			t.Errorf("round %d: the state is %d, want %d", round, got, step.want)
+		}
+	}
 }

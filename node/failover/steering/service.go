@@ -31,6 +31,9 @@ import (
 // updateInterval is the time between two probes of a path, and the longest that a change of the cluster goes unnoticed.
 const updateInterval = 200 * time.Millisecond
 
+// standingInterval is the same for a holder that passes nothing on.
+const standingInterval = 500 * time.Millisecond
+
 // Cluster is the part of cluster.Cluster that the feature uses.
 type Cluster interface {
 	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
@@ -243,8 +246,10 @@ func (s *Service) pause() (pause time.Duration) {
 		switch {
 		case len(a.prompts) > 0 || a.kept.isYoung():
 			return promptInterval
-		case a.distributes || a.isInKernel || a.isOffering() || len(a.paths) > 0 || len(a.lists) > 0:
+		case a.distributes || a.isInKernel || a.isActive() || len(a.paths) > 0 || len(a.lists) > 0:
 			pause = updateInterval
+		case time.Since(a.offeringAt) < 2*standingInterval && pause == 0:
+			pause = standingInterval
 		}
 	}
 	return pause
