@@ -13,13 +13,20 @@ import (
 // disappears when all copies of the file are closed.
 func (n *Network) Tap() *os.File {
 	n.t.Helper()
-	request, err := unix.NewIfreq("tap%d")
+	fd, name := n.openTap(n.ns, "tap%d", 0)
+	n.ns.ip("link set " + name + " master switch up")
+	return os.NewFile(uintptr(fd), name)
+}
+
+// openTap creates a tap device with further flags, and returns its descriptor and its name.
+func (n *Network) openTap(ns *namespace, pattern string, flags uint16) (fd int, name string) {
+	n.t.Helper()
+	request, err := unix.NewIfreq(pattern)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
-	var fd int
-	err = n.ns.run(func() (err error) {
+	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI | flags)
+	err = ns.run(func() (err error) {
 		fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 		return err
 	})
@@ -30,8 +37,7 @@ func (n *Network) Tap() *os.File {
 		unix.Close(fd)
 		n.t.Fatalf("creating a tap device: %v", err)
 	}
-	n.ns.ip("link set " + request.Name() + " master switch up")
-	return os.NewFile(uintptr(fd), request.Name())
+	return fd, request.Name()
 }
 
 // An IEEE 802.1Q tag follows the two MAC addresses of a frame.
@@ -70,7 +76,7 @@ func (n *Network) VLAN(id uint16, prefix string) *Network {
 
 // relayFrames copies frames until from is closed. It drops those for which convert returns nil.
 func relayFrames(from, to *os.File, convert func(frame []byte) []byte) {
-	buf := make([]byte, 2048)
+	buf := make([]byte, 1<<17)
 	for {
 		size, err := from.Read(buf)
 		if err != nil {

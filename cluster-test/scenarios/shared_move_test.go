@@ -255,6 +255,21 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			},
 			reason: "a test packet with a foreign source address does not return from node n2",
 		},
+		"output filter": {
+			prepare: func(s *sharedSite, successor *harness.Node) {
+				successor.Host.Filter("output", "udp dport 53 ct state != new drop")
+			},
+			reason: "node n2 cannot pass on packets: the firewall drops the packets for port 53 that leave through the loopback interface",
+		},
+		"transparent proxy": {
+			prepare: func(s *sharedSite, _ *harness.Node) {
+				for _, n := range s.Nodes {
+					n.HTTP = strings.Replace(n.HTTP, "location / {",
+						"location /a { proxy_pass http://10.77.1.100; proxy_bind $remote_addr transparent; } location / {", 1)
+				}
+			},
+			reason: `on some ports, "proxy_bind" uses an address whose packets only the holder receives`,
+		},
 		"turned off": {
 			prepare: func(_ *sharedSite, successor *harness.Node) {
 				successor.ClusterLines = strings.Replace(successor.ClusterLines, ";", " keep_connections=off;", 1)
@@ -397,8 +412,8 @@ func TestVirtualIPClosesConnectionsFromSuccessor(t *testing.T) {
 	s.checkAlive(others)
 }
 
-// maxPromptDelay is how long after a failover the clients of lost connections may wait.
-const maxPromptDelay = 5 * time.Second
+// maxPromptDelay is how long after a power cut the clients of lost connections may wait.
+const maxPromptDelay = 15 * time.Second
 
 // listeners has WebSockets whose clients send nothing, by the name of their node.
 type listeners map[string][]siteConn
@@ -416,15 +431,21 @@ func (s *sharedSite) openListeners(count int) listeners {
 	return l
 }
 
-// checkReleased checks that the clients of a node learn of its crash, counting from now.
+// checkReleased cuts the power of a node, and checks that its clients learn of that.
 func (s *sharedSite) checkReleased(l listeners, crashed *harness.Node) {
 	s.T.Helper()
-	began := time.Now()
 	waited := s.watchCPUWaits()
+	s.cutPower(crashed)
+	began := time.Now()
 	released := 0
 	for _, c := range l[crashed.Name] {
-		c.SetDeadline(began.Add(maxPromptDelay + waited()))
-		if _, err := c.in.ReadByte(); errors.Is(err, syscall.ECONNRESET) {
+		c.SetDeadline(began.Add(maxPromptDelay))
+		_, err := c.in.ReadByte()
+		if !isCut(err) {
+			c.SetDeadline(began.Add(maxPromptDelay + waited()))
+			_, err = c.in.ReadByte()
+		}
+		if errors.Is(err, syscall.ECONNRESET) {
 			released++
 		}
 	}
@@ -456,8 +477,6 @@ func TestVirtualIPReleasesClientsAfterPowerLoss(t *testing.T) {
 		s.AwaitHealthy()
 		s.loadRules(s.router.Host, "table inet home { chain nat { type nat hook postrouting priority srcnat; oif eth1 masquerade; }; }")
 		clients := s.openListeners(60)
-		s.cutPower(holder)
-		s.awaitHolder(holder)
 		s.checkReleased(clients, holder)
 		for _, n := range s.Running() {
 			s.Await("a kernel without weir's rules", func() error { return s.leftovers(n) })

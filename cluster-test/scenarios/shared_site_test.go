@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/node/failover/steering"
 )
 
@@ -45,6 +46,11 @@ table inet firewall {
 
 // newSharedSite prepares the nodes, which serve addr on TCP port 80, by HTTP/3, and on UDP port 53. If isBound, they listen only there.
 func newSharedSite(t *testing.T, addr string, isBound bool) *sharedSite {
+	return newSharedSiteWith(t, addr, isBound, (*network.Network).Host)
+}
+
+// newSharedSiteWith is like newSharedSite. firstHost creates the machine of n1.
+func newSharedSiteWith(t *testing.T, addr string, isBound bool, firstHost func(*network.Network, string, string) *network.Host) *sharedSite {
 	s := &sharedSite{Cluster: harness.NewClusterIn(t, network.New(t, "10.77.0.0/24"), 0), addr: netip.MustParseAddr(addr)}
 	s.AwaitRequestsAtShutdown = true
 	s.subnet = network.New(t, "10.77.1.0/24")
@@ -58,9 +64,9 @@ func newSharedSite(t *testing.T, addr string, isBound bool) *sharedSite {
 	if !isBound {
 		host = map[bool]netip.Addr{true: netip.IPv4Unspecified(), false: netip.IPv6Unspecified()}[s.addr.Is4()]
 	}
-	for i := 1; i <= 3; i++ {
-		s.addNode(i, host)
-	}
+	s.addNode(firstHost(s.subnet, "n1", "10.77.1.1"), host)
+	s.addNode(s.subnet.Host("n2", "10.77.1.2"), host)
+	s.addNode(s.subnet.Host("n3", "10.77.1.3"), host)
 	t.Cleanup(func() {
 		if t.Failed() {
 			s.DumpLogs()
@@ -69,8 +75,8 @@ func newSharedSite(t *testing.T, addr string, isBound bool) *sharedSite {
 	return s
 }
 
-func (s *sharedSite) addNode(i int, listen netip.Addr) {
-	h := s.subnet.Host(fmt.Sprint("n", i), fmt.Sprint("10.77.1.", i))
+func (s *sharedSite) addNode(h *network.Host, listen netip.Addr) {
+	i := len(s.Nodes) + 1
 	h.IP(fmt.Sprintf("addr add fd77:1::%d/64 dev eth0 nodad", i), "route add default via 10.77.1.254", "route add default via fd77:1::254")
 	s.sysctl(h, "ipv4/conf/all/rp_filter")
 	s.loadRules(h, statefulFirewall)
@@ -254,6 +260,15 @@ func (s *sharedSite) cutPower(n *harness.Node) {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 	n.Kill()
+}
+
+// newSharedScenario returns a site with IPv4 and a privileged process, which has not started.
+func newSharedScenario(t *testing.T) *sharedSite {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	s := newSharedSite(t, "10.77.1.200", false)
+	s.UseDefaultUser()
+	return s
 }
 
 // isCut reports whether err is that of a connection that the other side has ended.

@@ -1,0 +1,188 @@
+package scenarios
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+)
+
+// startBystanders starts busy and idle connections, and returns the function that checks them.
+func (s *sharedSite) startBystanders(more ...func() *longClient) (check func()) {
+	busy := s.startLongClients(6, append(more, s.openWebSocket, s.openDownload, s.openUpload(chunkSize))...)
+	idle := s.openListeners(30)
+	sleepCtx(s.T.Context(), time.Second) // until the other nodes know them
+	return func() {
+		s.T.Helper()
+		s.checkAllComplete(busy)
+		s.checkAlive(idle)
+		for _, c := range slices.Concat(slices.Collect(maps.Values(idle))...) {
+			c.Close()
+		}
+	}
+}
+
+// pauseAll stops all processes of a node for a while.
+func (s *sharedSite) pauseAll(n *harness.Node, d time.Duration) {
+	pause(s.T.Context(), append(descendants(n.PID()), n.PID()), d)
+}
+
+func (s *sharedSite) freezeSwitch(d time.Duration) {
+	thaw := s.subnet.Freeze()
+	defer thaw()
+	sleepCtx(s.T.Context(), d)
+}
+
+func TestVirtualIPKeepsConnectionsThroughOutages(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		s.setVirtualIP("")
+		s.start()
+		s.awaitServers(s.awaitHolder())
+		s.AwaitHealthy()
+		check := s.startBystanders(s.openHTTP3)
+		s.freezeSwitch(4 * time.Second)
+		s.AwaitHealthy()
+		check()
+
+		holder := s.awaitHolder()
+		s.awaitServers(holder)
+		check = s.startBystanders(s.openHTTP3)
+		s.pauseAll(holder, 13*time.Second) // its kernel answers, so it is not away
+		s.awaitServers(s.awaitHolder(holder))
+		s.AwaitHealthy()
+		check()
+
+		holder = s.awaitHolder()
+		check = s.startBystanders()
+		holder.Host.Unplug()
+		sleepCtx(t.Context(), 8*time.Second)
+		holder.Host.Replug()
+		check()
+		s.awaitCleanKernels()
+	})
+}
+
+func TestVirtualIPDistributesThroughOutages(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("distribute prefer=n1")
+	s.start()
+	s.awaitServers(s.Nodes...)
+	s.AwaitHealthy()
+	n1 := s.Nodes[0]
+	n2 := s.Nodes[1]
+	for _, outage := range []func(){
+		func() { s.freezeSwitch(4 * time.Second) },
+		func() { pause(t.Context(), descendants(n2.PID()), 8*time.Second) }, // only its privileged process
+		func() { s.pauseAll(n1, 6*time.Second) },
+	} {
+		check := s.startBystanders()
+		outage()
+		s.awaitServers(s.Nodes...)
+		check()
+	}
+}
+
+func TestVirtualIPKeepsConnectionsOfSurvivor(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("distribute prefer=n1")
+	s.start()
+	s.awaitServers(s.Nodes...)
+	s.AwaitHealthy()
+	stopped := s.Nodes[0]
+	crashed := s.Nodes[1]
+	survivor := s.Nodes[2]
+	stopped.Quit()
+	s.cutPower(crashed)
+	s.awaitServers(survivor)
+	check := s.startBystanders()
+	crashed.Host.Replug()
+	stopped.Launch()
+	crashed.Launch()
+	stopped.AwaitServing()
+	crashed.AwaitServing()
+	s.awaitServers(s.Nodes...)
+	s.awaitHolder(survivor)
+	check()
+}
+
+// TestVirtualIPSharesNFTables checks that a steady state needs no transaction, and that another program's slow one cuts nothing.
+func TestVirtualIPSharesNFTables(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("distribute prefer=n1")
+	s.start()
+	s.awaitServers(s.Nodes...)
+	s.AwaitHealthy()
+	check := s.startBystanders()
+	for _, n := range s.Nodes[:2] {
+		s.Await("a time without transactions on "+n.Name, func() error {
+			if events, _ := n.Host.Command("timeout", "6", "stdbuf", "-oL", "nft", "monitor").Output(); len(events) > 0 {
+				return fmt.Errorf("%.200s", events)
+			}
+			return nil
+		})
+	}
+
+	var ranges []string
+	for i := range 71_000 {
+		ranges = append(ranges, fmt.Sprintf("11.%d.%d.1-11.%[1]d.%[2]d.99 . %d-%d", i>>8&255, i&255, 1000*(1+i>>16), 1000*(1+i>>16)+77))
+	}
+	var loading sync.WaitGroup
+	defer loading.Wait()
+	loading.Go(func() { // meanwhile, the holder cannot change its rules
+		sleepCtx(t.Context(), 4*time.Second)
+		s.Nodes[2].Signal(syscall.SIGQUIT)
+	})
+	began := time.Now()
+	s.loadRules(s.Nodes[0].Host, "table ip blocked { set ranges { type ipv4_addr . inet_service; flags interval; elements = { "+
+		strings.Join(ranges, ", ")+" }; }; }")
+	t.Logf("the firewall has loaded in %v", time.Since(began))
+	s.awaitServers(s.Nodes[:2]...)
+	check()
+}
+
+// A saved ruleset loads before the network is up.
+func TestVirtualIPRulesLoadWithoutInterface(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		s.setVirtualIP("distribute")
+		s.start()
+		s.awaitServers(s.Nodes...)
+		for _, n := range s.Nodes {
+			booting := s.subnet.Host("booting", fmt.Sprint("10.77.1.", 10+n.Host.Addr.As4()[3]))
+			booting.IP("link del eth0")
+			s.loadRules(booting, s.output(n.Host, "nft", "list", "ruleset"))
+		}
+	})
+}
+
+// TestVirtualIPDistributesWithLastRelease moves and distributes an address among nodes of both versions, which must agree on one holder.
+func TestVirtualIPDistributesWithLastRelease(t *testing.T) {
+	s := newSharedScenario(t)
+	mixed := harness.NewMixedCluster(s.Cluster)
+	s.setVirtualIP("distribute prefer=n1")
+	for i, program := range []string{mixed.OldBinary, mixed.NewBinary, mixed.OldBinary} {
+		s.Nodes[i].WriteConf()
+		mixed.StartWith(s.Nodes[i], program)
+	}
+	s.AwaitFormed()
+	s.checkEvenShares()
+	s.checkDrainsBreakNothing()
+
+	s.Nodes[2].CLI("node", "drain", "--timeout", "0")
+	s.Nodes[0].CLI("node", "drain", "--timeout", "0")
+	s.awaitHolder(s.Nodes[0], s.Nodes[2])
+	s.Nodes[2].CLI("node", "up")
+	s.awaitServers(s.Nodes[1:]...)
+	s.Nodes[0].CLI("node", "up")
+	s.awaitServers(s.Nodes...)
+	s.checkCrashBreaksOnlyOwn(s.Nodes[1], func() {})
+	s.restoreAndStart(s.Nodes[1])
+	s.freezeSwitch(4 * time.Second)
+	s.awaitServers(s.Nodes...)
+	s.awaitHolder()
+}
