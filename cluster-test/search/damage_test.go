@@ -38,8 +38,8 @@ func recoveryPlots() choices {
 	return choices{
 		"set-keys|add-server; damage * * leader|holder|standby; wait 20s; stop * leader|others; wait 20s",
 		"churn; damage log * leader|standby; set-keys; wait 50s; damage; wait 20s",
-		"churn; restart quit all; wait 20s; set-keys|add-server; wait 5s; wait 20s; stop * standbys; restart kill|power-off oldest; wait 20s",
-		"churn; restart quit holder; wait 20s; set-keys; wait 5s; wait 20s; stop * standbys; break disk * oldest; wait 20s; repair; wait 20s",
+		"churn; restart quit all; wait 20s; set-keys; wait 5s; wait 20s; stop * standbys; restart kill|power-off oldest; wait 20s",
+		"churn; restart quit holder; wait 20s; set-keys; wait 5s; wait 20s; stop * standbys; break disk * oldest; wait 20s; repair",
 		"damage; wait 50s; break peers|raft-port|segment dead leader|standby; wait 20s; recover; wait 1s|20s; repair; set-key; wait 50s",
 		"damage; wait 20s; stop * standbys; wait 20s; recover; set-keys; start; wait 1s|20s; restart * oldest|all; wait 20s",
 		"break disk refusing|dead leader; set-keys; wait 20s; restart * same; wait 20s; repair; wait 70s; damage; wait 20s",

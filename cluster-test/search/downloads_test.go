@@ -11,7 +11,7 @@ import (
 // shortDownloadTime outlasts a reload, and the handover of an address.
 const shortDownloadTime = 6 * time.Second
 
-// download is a request that is in progress when a step begins. It goes to a node's own address; see upload for virtual IPs.
+// download is a request that is in progress when a step begins. It goes to a node's own address; see connection for virtual IPs.
 type download struct {
 	node     *node
 	endsAt   time.Time

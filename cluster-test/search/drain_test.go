@@ -40,7 +40,7 @@ func (r *run) drain(nodes []*node) bool {
 		n.drained = true
 		results[i].stops = n.stops
 	}
-	r.limitUploads(nodes...)
+	r.limitConnections(nodes...)
 	hasSuccessor := slices.ContainsFunc(r.nodes, r.promises.couldServe)
 	r.promises.nodesChangedAsPlanned()
 	mayFail := r.promises.mayDisturbCommand()

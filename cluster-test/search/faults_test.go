@@ -239,9 +239,7 @@ func (r *run) addFault(f *fault) {
 	if f.provides&(reachClients|reachBackends) != 0 {
 		r.cutDownloads(f.nodes...)
 	}
-	if f.provides != resolveNames {
-		excuseUploads(r.uploads, "a link or a node has a fault")
-	}
+	r.connectionsMeetFault(f)
 }
 
 func (r *run) prepareOutage(args []string) *plan {
@@ -326,15 +324,18 @@ func (r *run) flap() {
 			r.inject(f)
 			r.promises.allowFailover()
 			r.promises.allowForSecondHolder()
+			r.connectionsMeetFault(f)
 			r.logf("  flap: down on %v", f.nodes)
 		}
 	}
+	r.updatePaths()
 }
 
 func (r *run) repair(f *fault) {
 	r.promises.faultEnds(f)
 	f.suspend()
 	r.faults = without(r.faults, []*fault{f})
+	r.updatePaths()
 	r.promises.allowFailover() // clients may now reach a node with another fault
 }
 

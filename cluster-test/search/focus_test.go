@@ -65,7 +65,11 @@ func mainFocuses() []focus {
 			"fail-backend|kill-backend|add-backend; wait 5s|20s; roll; wait 5s",
 		},
 	}
-	return []focus{addresses, addresses, sessions, sessions, changes, changes, discovery, nameServers, nameServers, deployments, deployments}
+	connections := connectionsFocus()
+	return []focus{
+		addresses, addresses, connections, connections, connections, sessions, sessions, changes, changes,
+		discovery, nameServers, nameServers, deployments, deployments,
+	}
 }
 
 func otherFocuses() []focus {
@@ -168,7 +172,7 @@ func rareStateFocuses() []focus {
 			plots: choices{
 				"break segment dead|no-input|no-output holder|standby; wait 20s; inspect; repair; wait 20s",
 				"break segment dead holder|half; wait 20s; break backends|disk|local-check * same|others; wait 20s; repair; wait 20s",
-				"break segment dead standby; wait 5s|20s; repair; stop term|quit same; wait 20s", // it leaves before either sees the conflict
+				"break segment dead standby; wait 5s|20s; repair; stop term|quit same; wait 20s", // before either sees the conflict
 				"break segment dead holder; wait 20s; restart|drain; wait 5s|20s; repair; wait 20s",
 			},
 		},

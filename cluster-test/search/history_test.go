@@ -68,7 +68,7 @@ var settingValues = map[string]choices{
 	"config":     {"local", "local", "shared"},
 	"upstreams":  {"1", "1", "1", "3"},         // see minor_test.go
 	"downloads":  {"off", "off", "off", "on"},  // they delay drains and shutdowns
-	"uploads":    {"off", "off", "10s", "45s"}, // how long those to a virtual IP last, with entry=arp
+	"uploads":    {"off", "off", "10s", "45s"}, // how long they and the other long connections last, with entry=arp
 	"distribute": {"off", "off", "on"},         // with entry=arp
 	"witness":    {"off", "off", "on"},         // a further machine only votes, unless there is one node; see witness_test.go
 	"canary":     {"off", "off", "off", "off", "off", "off", "off", "on"},

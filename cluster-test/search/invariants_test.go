@@ -30,6 +30,9 @@ const (
 	truthfulCommands
 	// 6. With "sync", a server never has more than max_conns requests, and no slot is lost.
 	slotsKept
+	// 7. A connection to a virtual IP breaks only if its node's process has ended, its path was gone for more than maxOutage, the time limit
+	// of a command has passed, or it cannot work. A client that only waits learns of a crash within resetTime.
+	connectionsKept
 )
 
 // violate ends the run.
@@ -73,7 +76,7 @@ func (r *run) checkClients() {
 	r.checkFailingNodesLeave()
 	r.checkOccupiedSlots()
 	r.checkDownloads()
-	r.checkUploads()
+	r.checkConnections()
 }
 
 // visitSite returns an error if a request for the main upstream has failed for lack of a node that serves it.

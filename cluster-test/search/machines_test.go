@@ -24,6 +24,8 @@ type node struct {
 	unaware   bool // it has a fault that it finds only when it gets clients
 	powerOn   func()
 
+	pathOutage pathOutage
+
 	isBehind   bool // the servers or keys have changed, and it need not know that yet
 	mayBeStale bool // it is behind, and need not be catching up
 
@@ -116,7 +118,7 @@ func (r *run) stop(method string, nodes ...*node) {
 	if method != "quit" {
 		r.cutDownloads(nodes...)
 	}
-	r.uploadsMeetStop(method, nodes)
+	r.connectionsMeetStop(method, nodes)
 	changes := r.promises.changes
 	stuck := filter(nodes, func(n *node) bool { return n.starting && !r.has(n, store) })
 	r.observeWhile(func() {

@@ -198,6 +198,7 @@ func (p *promises) noteChange() {
 	p.r.outage.count = 0
 	p.r.forgetMoves()
 	p.r.disturbActivation()
+	p.r.updatePaths()
 	p.updateNodeStates()
 	p.allowFailover()
 }

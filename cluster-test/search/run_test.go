@@ -23,18 +23,19 @@ type run struct {
 	strike    *strike // that waits for its time
 	recovered bool
 
-	pool       pool
-	deployment deployment
-	release    canaryRelease
-	minor      []*minorUpstream
-	slots      slots
-	users      []*user
-	downloads  []*download
-	uploads    []*upload
-	clients    int // the users and visitors so far
-	rounds     int // of requests
-	changes    changes
-	purges     purges
+	pool           pool
+	deployment     deployment
+	release        canaryRelease
+	minor          []*minorUpstream
+	slots          slots
+	users          []*user
+	downloads      []*download
+	connections    []*connection
+	transferServer *nodetest.Backend
+	clients        int // the users and visitors so far
+	rounds         int // of requests
+	changes        changes
+	purges         purges
 
 	promises promises
 	outage   outage
@@ -74,7 +75,7 @@ func runHistory(t *testing.T, cluster settings, steps stepSource) tally {
 			interruption = nil
 		})
 		r.observeFor(time.Until(r.promises.servedFrom) + observeInterval)
-		r.awaitUploads()
+		r.awaitConnections()
 		r.writeThroughEachSide()
 		r.logf("repair everything")
 		r.traffic.commands++
@@ -93,8 +94,8 @@ func (r *run) runStep(s, interruption step) {
 	}
 	if s[0] != "wait" {
 		r.startDownloads()
-		r.startUploads()
 	}
+	r.startConnections()
 	if len(p.nodes) > 0 {
 		r.previous = p.nodes
 		r.occupySlots(without(r.running(), p.nodes))
@@ -147,9 +148,12 @@ func (r *run) postponeStrike() (resume func()) {
 	}
 }
 
-// logf adds a line to the transcript, with the time of the nodes' logs.
+// clockFormat is that of the nodes' logs.
+const clockFormat = "15:04:05.000"
+
+// logf adds a line to the transcript.
 func (r *run) logf(format string, args ...any) {
-	fmt.Fprintln(r.T.Output(), time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+	fmt.Fprintln(r.T.Output(), time.Now().Format(clockFormat), fmt.Sprintf(format, args...))
 }
 
 // observeFor lets clients use the site for a while.

@@ -133,6 +133,9 @@ func (r *run) httpBlock(version string, checkStatus int) string {
 		blocks += cacheBlock
 		locations += fmt.Sprintf(cacheLocation, r.purges.origin.Addr)
 	}
+	if hasLongConnections(r.settings) {
+		locations += fmt.Sprintf(transferLocation, r.transferServer.Addr)
+	}
 	for _, u := range r.minor {
 		blocks += fmt.Sprintf("upstream %s { zone %[1]s 64k; server %s; }", u.name, u.server.Addr)
 		locations += fmt.Sprintf("location = /%s { proxy_pass http://%[1]s; }", u.name)
@@ -194,6 +197,11 @@ func (r *run) startBackends() {
 	if hasCache(r.settings) {
 		r.purges.origin = r.AddBackend("origin")
 	}
+	if hasLongConnections(r.settings) {
+		handler := http.HandlerFunc(serveTransfer)
+		r.transferServer = r.AddBackend("transfers")
+		r.transferServer.Custom.Store(&handler)
+	}
 	if r.settings.is("upstreams", "3") {
 		r.startMinorUpstreams()
 	}
@@ -209,8 +217,8 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	if r.settings.is("downloads", "on") {
 		n.ShutdownTimeout = shortDownloadTime.String()
 	}
-	if hasUploads(r.settings) {
-		n.ShutdownTimeout = (2 * keepTime).String()
+	if hasLongConnections(r.settings) {
+		n.ShutdownTimeout = (3 * keepTime).String() // a reload closes none
 	}
 	if hasSharedConfig(r.settings) {
 		n.MainConf += "shared_config { ports 80 81 82; write " + n.Path("cache") + "; }"

@@ -68,6 +68,7 @@ func onWitness(action func(r *run, method string)) func(*run, []string) *plan {
 func (r *run) stopWitness(method string) {
 	w := r.witnesses[0]
 	w.stopped = true
+	r.disturbResets()
 	r.promises.witnessChanged(w)
 	mayHang := !r.has(w, store)
 	r.observeWhile(func() { w.stopBy(method, mayHang) })
@@ -92,6 +93,7 @@ func (r *run) prepareWitnessFault(args []string) *plan {
 		r.promises.hasFlapped = r.promises.hasFlapped || f.mode == "flapping"
 		r.faults = append(r.faults, f)
 		r.inject(f)
+		r.connectionsMeetFault(f)
 	})
 }
 
