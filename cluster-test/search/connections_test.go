@@ -41,7 +41,8 @@ const (
 type connection struct {
 	transfer
 	address   string
-	node      *node // that has the connection
+	node      *node     // that has the connection
+	takenAt   time.Time // when its node last took the address; zero if that was before the history
 	startedAt time.Time
 	dueAt     time.Time
 	result    chan connectionResult
@@ -61,10 +62,20 @@ type connectionResult struct {
 	endedAt time.Time
 }
 
-// pathOutage is the last time at which the packets of a node's connections had no path.
+// pathOutage is the last time at which some packets had no path.
 type pathOutage struct {
 	since, until time.Time
 	continues    bool
+}
+
+// extend notes that the path is gone from now until a time.
+func (o *pathOutage) extend(until time.Time) {
+	if !o.continues && time.Since(o.until) > pathReturnTime {
+		o.since = time.Now()
+	}
+	if until.After(o.until) {
+		o.until = until
+	}
 }
 
 func hasLongConnections(s settings) bool { return s.is("entry", "arp") && !s.is("uploads", "off") }
@@ -76,6 +87,7 @@ func (r *run) startConnections() {
 	if !hasLongConnections(r.settings) {
 		return
 	}
+	r.updateOffers()
 	kinds := transfers()
 	if distributes(r.settings) {
 		kinds = slices.Repeat(kinds, 2)
@@ -113,6 +125,7 @@ func (r *run) startConnection(kind transfer, address string) {
 		transfer:  kind,
 		address:   address,
 		node:      owners[0],
+		takenAt:   r.offers.takenAt[holding{node: owners[0], address: address}],
 		startedAt: time.Now(),
 		dueAt:     time.Now().Add(length + retransmitTime),
 		result:    make(chan connectionResult, 1),
@@ -216,6 +229,7 @@ func (r *run) connectionsMeetFault(f *fault) {
 
 // updatePaths notes which nodes have no path: they do not reach the clients, or no node that can hold the address.
 func (r *run) updatePaths() {
+	r.updateOffers()
 	isCutOff := func(n *node) bool {
 		return slices.ContainsFunc(r.faults, func(f *fault) bool {
 			isOnPath := f.name == "segment" || (f.provides&reachClients != 0 && slices.Contains(f.nodes, n))
@@ -236,12 +250,7 @@ func (r *run) updatePaths() {
 func (r *run) interruptPaths(nodes []*node, until time.Time) {
 	for _, n := range nodes {
 		o := &n.pathOutage
-		if !o.continues && time.Since(o.until) > pathReturnTime {
-			o.since = time.Now()
-		}
-		if until.After(o.until) {
-			o.until = until
-		}
+		o.extend(until)
 		for _, c := range r.connectionsOn(n) {
 			if o.until.Sub(o.since) > maxOutage {
 				c.allowEndAt(o.since.Add(maxOutage), pathGone)
@@ -255,6 +264,7 @@ func (r *run) checkConnections() {
 	r.updatePaths()
 	for _, c := range slices.Clone(r.connections) {
 		c.hasMoved = c.hasMoved || !slices.Contains(r.nodesAt(c.address), c.node)
+		c.mayFail = cmp.Or(c.mayFail, r.mayLackOffer(c))
 		result := connectionResult{err: errors.New("it hangs"), endedAt: time.Now()}
 		switch {
 		case len(c.result) > 0:

@@ -16,6 +16,7 @@ type node struct {
 	stops     int
 	stopped   bool
 	stoppedAt time.Time
+	startedAt time.Time // zero for its first start with the cluster
 	failedAt  time.Time // when it last stopped, or lost the ability to vote
 	replaced  bool      // it stays stopped, unless it returns late
 	removed   bool      // it never returns
@@ -138,6 +139,7 @@ func (r *run) start(nodes ...*node) {
 		r.promises.nodeStarts(n)
 		n.replaced = false
 		n.starting = true
+		n.startedAt = time.Now()
 		n.untried = nil
 		n.powerOnAndLaunch()
 		r.logf("  %s starts", n)

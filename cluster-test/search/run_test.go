@@ -38,6 +38,7 @@ type run struct {
 	purges         purges
 
 	promises promises
+	offers   offers
 	outage   outage
 	moves    map[string]*addressMoves
 	traffic  traffic
