@@ -38,6 +38,7 @@ type removalState struct {
 
 	answerRevision   uint64 // the revision of the balancer's answer, or 0 if that is not the committed one
 	hasCurrentAnswer bool   // the balancer has had an answer that does not date from before a restart; always true in a cluster
+	knowsCommitted   bool   // the balancer has had an answer of the cluster
 }
 
 // committedAnswer returns the cluster's answer to q and its revision, which is 0 if there is none.
@@ -65,9 +66,15 @@ func (s *Service) applyWithRemovedServers(watch *queryWatch) (err error) {
 	}
 	list := s.balancer.RemovedServers(q.Upstream, q.Question)
 	_, _, isOwnResult := s.checkLocalResult(watch)
+	if committed, revision := s.coordinator.committedAnswer(q); revision != 0 && !r.knowsCommitted {
+		r.knowsCommitted = true
+		if isOwnResult && !isUpgrade { // a new node may look the name up before the others, whose clients still use the former servers
+			err = s.setAnswer(watch, committed)
+		}
+	}
 	records, ok := s.activeRecords(watch)
 	if ok {
-		err = s.setAnswer(watch, records)
+		err = errors.Join(err, s.setAnswer(watch, records))
 	}
 	active := s.balancer.RemovedServers(q.Upstream, q.Question)
 	hasChanged := !slices.Equal(list, active)
