@@ -3,6 +3,7 @@ package scenarios
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -61,6 +62,19 @@ func (s *busySite) quicHandshakes() busyLoad {
 	}}
 }
 
+// checkLastLoggedLeader returns an error unless the log of n names leader last. The line comes a moment after the election.
+func checkLastLoggedLeader(n, leader *harness.Node) error {
+	want := fmt.Sprintf("cluster: node %q is the leader", leader.Name)
+	if n == leader {
+		want = "cluster: this node is the leader"
+	}
+	lines := regexp.MustCompile(`cluster: .* is the leader`).FindAllString(n.Log(), -1)
+	if len(lines) == 0 || lines[len(lines)-1] != want {
+		return fmt.Errorf("it has logged %q", lines)
+	}
+	return nil
+}
+
 // The holder is also the leader, so that its heartbeats are at stake too.
 func TestBusyHolderKeepsItsAddress(t *testing.T) {
 	testtier.Timed(t)
@@ -83,13 +97,14 @@ func TestBusyHolderKeepsItsAddress(t *testing.T) {
 			bystanders := s.startLongClients(20, s.openWebSocket)
 			logged := map[*harness.Node]int{}
 			for _, n := range s.Nodes {
+				s.Await(n.Name+" to log the leader", func() error { return checkLastLoggedLeader(n, holder) })
 				logged[n] = len(n.Log())
 			}
 
 			s.overload(holder, newLoad(s), 12*time.Second)
 
 			t.Logf("%d exchanges were completed", s.completed.Load())
-			suspicion := regexp.MustCompile(`.*(is unreachable|released|leader).*`)
+			suspicion := regexp.MustCompile(`.*(is unreachable|released|no leader|cluster: .* is the leader).*`)
 			for _, n := range s.Nodes {
 				if line := suspicion.FindString(n.Log()[logged[n]:]); line != "" {
 					t.Errorf("%s: %s", n.Name, line)
