@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/program"
 )
 
 // startBystanders starts busy and idle connections, and returns the function that checks them.
@@ -111,9 +112,12 @@ func TestVirtualIPKeepsConnectionsOfSurvivor(t *testing.T) {
 	check()
 }
 
-// TestVirtualIPSharesNFTables checks that a steady state needs no transaction, and that another program's slow one cuts nothing.
+// TestVirtualIPSharesNFTables checks that a steady state needs no transaction, and that another program's slow one cuts nothing. That
+// occupies a CPU in the kernel, so the test runs alone.
 func TestVirtualIPSharesNFTables(t *testing.T) {
-	s := newSharedScenario(t)
+	program.SkipUnlessScenariosEnabled(t)
+	s := newSharedSite(t, "10.77.1.200", false)
+	s.UseDefaultUser()
 	s.setVirtualIP("distribute prefer=n1")
 	s.start()
 	s.awaitServers(s.Nodes...)

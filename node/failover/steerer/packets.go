@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-lb/weir/node/failover/netif"
+	"github.com/weir-lb/weir/node/failover/nft"
 )
 
 const (
@@ -140,7 +141,7 @@ func (s *Steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {
 	defer unix.Close(fd)
 	b := s.table(addr).Edit()
 	b.RenewElements(setPrompted, promptedMemory, flowKeys(connections)...)
-	if err := b.Commit(); err != nil {
+	if err := b.Commit(); err != nil && !errors.Is(err, nft.ErrPending) {
 		return asBusy(err)
 	}
 	for _, c := range connections {

@@ -228,7 +228,7 @@ func (s *Steerer) Remove(addr netip.Addr) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.remove(addr)
+	return asBusy(s.remove(addr))
 }
 
 func (s *Steerer) remove(addr netip.Addr) error {
@@ -236,9 +236,11 @@ func (s *Steerer) remove(addr netip.Addr) error {
 		a.closePresence()
 	}
 	delete(s.addresses, addr)
-	if len(s.addresses) == 0 {
-		defer s.closeSockets()
-	}
+	defer func() {
+		if len(s.addresses) == 0 && s.conn.IsIdle() {
+			s.closeSockets()
+		}
+	}()
 	err := s.removeFromLoopback(addr)
 	if guardErr := new(guard).remove(addr); guardErr != nil { // it would drop packets without the table
 		return errors.Join(err, guardErr)

@@ -244,10 +244,9 @@ func (s *Service) removeUnneededPlan(a *address) {
 }
 
 func (s *Service) removePlan(a *address) {
-	if a.isInKernel && s.openSteerer() == nil {
-		_ = s.steerer.Remove(a.addr) // what remains expires
+	if a.isInKernel { // after other errors, what remains expires
+		a.isInKernel = s.openSteerer() == nil && errors.Is(s.steerer.Remove(a.addr), netif.ErrBusy)
 	}
-	a.isInKernel = false
 	a.plan = netif.SteeringPlan{}
 	a.sessions = listedSessions{}
 }
