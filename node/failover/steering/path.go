@@ -82,6 +82,10 @@ func (s *Service) neighborsOf(a *address) (list []neighbor) {
 			way = &path{Addr: o.NodeAddr}
 		}
 		paths[id] = way
+		if !p.isResponsive() && way.works() { // it has a plan, so it may have become active since its last offer
+			o.IsActive = true
+			o.IsNew = false
+		}
 		list = append(list, neighbor{
 			offer:        o,
 			isSilent:     a.isSilent(p, way),
