@@ -274,3 +274,20 @@ func awaitWithdrawal(c *nodetest.Cluster, n *nodetest.Node) {
 		return nil
 	})
 }
+
+// The new process finds the address on the interface, and hears of one node before it knows the other.
+func TestRestartedHolderKeepsConnectionsOfOthers(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		holder := startVIPSite(c, "distribute")
+		late := c.Others(holder)[0]
+		uploads := slices.DeleteFunc(startVIPUploads(c), func(r *longRequest) bool { return r.node == holder })
+		repair := holder.Inject(simhost.Fault{Calls: simhost.Traffic, Peer: late.Machine, Protocol: "tcp", Hang: true})
+		holder.Kill()
+		holder.Launch()
+		time.Sleep(1200 * time.Millisecond)
+		repair()
+		holder.AwaitStartup()
+		checkAllComplete(uploads, 0)
+	})
+}

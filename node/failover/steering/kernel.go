@@ -182,11 +182,15 @@ func (s *Service) applyPlan(a *address) error {
 	return nil
 }
 
-// awaitsPeers reports whether the first plan of a BGP address would lack nodes. The plan of a killed process still has them, and its
-// peers may still pass packets through this machine.
+// awaitsPeers reports whether the first plan of a node that gets the clients' packets may lack nodes. The plan of a killed process still
+// has them, and its peers may still pass packets through this machine.
 func (s *Service) awaitsPeers(a *address) bool {
-	if !a.isRouted || a.plan.Addr.IsValid() || time.Since(s.beganAt) >= joinTimeout {
+	mayHaveInherited := a.isRouted || (a.isHeld && a.distributes && !s.opts.IsUpgrade)
+	if !mayHaveInherited || a.plan.Addr.IsValid() || time.Since(s.beganAt) >= joinTimeout {
 		return false
+	}
+	if !a.isRouted { // it has the address before gossip has found all nodes
+		return true
 	}
 	return slices.ContainsFunc(slices.Collect(maps.Values(s.peers)), func(p *peer) bool { return p.isAlive && p.heardAt.IsZero() })
 }
