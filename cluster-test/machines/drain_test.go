@@ -37,6 +37,7 @@ func TestDrainAndRebootOfEachNodeLosesNothing(t *testing.T) {
 			c.drainAndReboot(m, func(ready []*machine) []*machine { return ready })
 		}
 		c.checkFirewallReloadKeepsUploads()
+		c.checkTimeStampsKeepUploads()
 	})
 	users.checkServedByEachNode()
 }
@@ -109,6 +110,20 @@ func (c *cluster) checkFirewallReloadKeepsUploads() {
 			(echo flush ruleset; nft list ruleset) | nft -f -`)
 	}
 	time.Sleep(slowdown * time.Second)
+	finish()
+}
+
+// checkTimeStampsKeepUploads gives each node the fq queue, as for BBR, and a socket that makes the kernel stamp arriving packets with the
+// date, as chronyd has. The queue would drop such a packet as too far in the future.
+func (c *cluster) checkTimeStampsKeepUploads() {
+	c.t.Helper()
+	finish := c.startUploads(c.nodes...)
+	for _, m := range c.nodes {
+		m.run(`tc qdisc replace dev eth0 root fq
+			systemd-run perl -MSocket -e 'socket(S, AF_INET, SOCK_DGRAM, 0) and setsockopt(S, SOL_SOCKET, SO_TIMESTAMP, 1) and sleep'`)
+	}
+	time.Sleep(slowdown * 3 * time.Second)
+	c.startUploads(c.nodes...)()
 	finish()
 }
 
