@@ -253,7 +253,7 @@ func (s *ConnSet) CountUnused() (unused int64) {
 				unused++
 			}
 		case stateIdle, stateParked, stateWoken:
-			if idleStamp(c.idleSinceStamp.Load())&idleStampNoResponseYet != 0 {
+			if idleStamp(c.idleSinceStamp.Load())&idleStampUnused == idleStampUnused {
 				unused++
 			}
 		}

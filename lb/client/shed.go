@@ -31,6 +31,8 @@ const (
 	idleStampValid          idleStamp = 1 // flag: the idleStamp holds the time at which the connection became idle
 	idleStampNoResponseYet  idleStamp = 2 // flag: the client has had no response yet, so its idle time counts firstRequestGraceMillis less
 	idleStampMarkedForClose idleStamp = 4 // Shed has selected the connection to be closed
+
+	idleStampUnused = idleStampValid | idleStampNoResponseYet
 )
 
 func toMillis(now int64) int32 { return int32(now / int64(time.Millisecond)) }
