@@ -54,7 +54,9 @@ func TestVirtualIPKeepsConnectionsThroughOutages(t *testing.T) {
 		holder := s.awaitHolder()
 		s.awaitServers(holder)
 		check = s.startBystanders(s.openHTTP3)
-		s.pauseAll(holder, 13*time.Second) // its kernel answers, so it is not away
+		open := holder.Host.Filter("input", "ip daddr "+holder.Host.Addr.String()+" tcp flags syn drop")
+		s.pauseAll(holder, 13*time.Second) // its kernel answers ARP, so it is not away
+		open()
 		s.awaitServers(s.awaitHolder(holder))
 		s.AwaitHealthy()
 		check()

@@ -80,7 +80,7 @@ type AwaitedConnections struct {
 // ProbeAnswers names the peers that have answered.
 type ProbeAnswers struct {
 	Returned []netip.Addr // they have passed a probe back within ProbeMemory
-	Present  []netip.Addr // their machines have answered ARP or neighbor discovery since the last call
+	Present  []netip.Addr // their machines have answered ARP or neighbor discovery within ProbeMemory
 }
 
 // ByteCounts has the sizes of the packets of an address.

@@ -11,86 +11,85 @@ import (
 	"github.com/weir-lb/weir/node/failover/netif"
 )
 
-// solicitInterval keeps the requests well below the rate that switches allow for ARP.
-const solicitInterval = 500 * time.Millisecond
+// solicitInterval applies to each peer, however many addresses await it, because switches limit the rate of ARP packets.
+const solicitInterval = time.Second
 
-// presence asks the awaited peers of an address for their MAC addresses. It asks by unicast, because a switch may answer a broadcast in the
+// presence asks the awaited peers of one subnet for their MAC addresses. It asks by unicast, because a switch may answer a broadcast in the
 // name of a machine that is gone.
 type presence struct {
-	conn        netif.ProbeConn
-	solicitedAt time.Time
+	conn   netif.ProbeConn
+	usedAt time.Time
 
-	mu       sync.Mutex
-	asked    map[netip.Addr]string // their MAC addresses
-	answered map[netip.Addr]bool
+	mu         sync.Mutex
+	askedAt    map[netip.Addr]time.Time
+	answeredAt map[netip.Addr]time.Time
+	isBroken   bool
 }
 
-// findPresent returns the awaited peers that have answered since the last call.
+// findPresent returns the awaited peers that have just answered.
 func (s *Steerer) findPresent(a *address) []netip.Addr {
-	asked := map[netip.Addr]string{}
-	for _, p := range a.Peers {
-		if p.IsAwaited {
-			asked[p.Addr] = p.MAC
-		}
-	}
-	if len(asked) == 0 {
-		a.closePresence()
+	s.closePresences(func(p *presence) bool { return !p.isUsable() })
+	awaited := slices.DeleteFunc(slices.Clone(a.Peers), func(p netif.SteeringPeer) bool { return !p.IsAwaited })
+	if len(awaited) == 0 {
 		return nil
 	}
-	if a.presence == nil {
+	p := s.presences[a.link.Addr]
+	if p == nil {
 		conn, err := s.kernel.OpenProbeConn(a.link.iface, a.Addr.Is6())
 		if err != nil { // no peer then answers
 			return nil
 		}
-		a.presence = &presence{conn: conn, answered: map[netip.Addr]bool{}}
-		inBackground("replies of peers", a.presence.receive)
+		p = &presence{conn: conn, askedAt: map[netip.Addr]time.Time{}, answeredAt: map[netip.Addr]time.Time{}}
+		s.presences[a.link.Addr] = p
+		inBackground("replies of peers", p.receive)
 	}
-	answered, err := a.presence.ask(asked, a.link.Addr)
-	if err != nil { // the interface has been down
-		a.closePresence()
-	}
-	return answered
+	return p.ask(awaited, a.link.Addr)
 }
 
-func (a *address) closePresence() {
-	if a.presence != nil {
-		a.presence.conn.Close()
-		a.presence = nil
-	}
+func (s *Steerer) closePresences(matches func(*presence) bool) {
+	maps.DeleteFunc(s.presences, func(_ netip.Addr, p *presence) bool {
+		isClosed := matches(p)
+		if isClosed {
+			p.conn.Close()
+		}
+		return isClosed
+	})
 }
 
-func (p *presence) ask(peers map[netip.Addr]string, source netip.Addr) (answered []netip.Addr, err error) {
+func (p *presence) isUsable() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.answered == nil {
-		return nil, net.ErrClosed
+	return !p.isBroken && time.Since(p.usedAt) < 2*solicitInterval
+}
+
+func (p *presence) ask(peers []netif.SteeringPeer, source netip.Addr) (answered []netip.Addr) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.usedAt = time.Now()
+	for _, peer := range peers {
+		if time.Since(p.answeredAt[peer.Addr]) < netif.ProbeMemory {
+			answered = append(answered, peer.Addr)
+		}
+		if time.Since(p.askedAt[peer.Addr]) >= solicitInterval {
+			p.askedAt[peer.Addr] = time.Now()
+			mac, _ := net.ParseMAC(peer.MAC)           // Apply has checked it
+			_ = p.conn.Solicit(peer.Addr, source, mac) // the peer then does not answer
+		}
 	}
-	answered = slices.Collect(maps.Keys(p.answered))
-	clear(p.answered)
-	p.asked = peers
-	if time.Since(p.solicitedAt) < solicitInterval {
-		return answered, nil
-	}
-	p.solicitedAt = time.Now()
-	for addr, text := range peers {
-		mac, _ := net.ParseMAC(text)          // Apply has checked it
-		_ = p.conn.Solicit(addr, source, mac) // the peer then does not answer
-	}
-	return answered, nil
+	return answered
 }
 
 func (p *presence) receive() {
 	for {
 		message, err := p.conn.Receive()
 		p.mu.Lock()
-		switch {
-		case err != nil:
-			p.answered = nil
-			p.mu.Unlock()
-			return
-		case message.IsReply && p.asked[message.Addr] != "":
-			p.answered[message.Addr] = true
+		if _, wasAsked := p.askedAt[message.Addr]; wasAsked && message.IsReply {
+			p.answeredAt[message.Addr] = time.Now()
 		}
+		p.isBroken = err != nil // as after the interface has been down
 		p.mu.Unlock()
+		if err != nil {
+			return
+		}
 	}
 }

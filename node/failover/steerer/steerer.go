@@ -32,7 +32,8 @@ type Steerer struct {
 
 	mu        sync.Mutex // restore shares the other fields
 	addresses map[netip.Addr]*address
-	events    io.Closer // nil while there are no addresses
+	presences map[netip.Addr]*presence // by this node's address in their subnets
+	events    io.Closer                // nil while there are no addresses
 	prompts   promptBudget
 	conn      nft.Conn
 	packets   *os.File // sends the probes; nil until it is needed
@@ -52,7 +53,6 @@ type address struct {
 	isHiddenNow                  bool             // the last renewal of that table has succeeded
 
 	guard           guard
-	presence        *presence // nil unless peers are awaited
 	mayBeOnLoopback bool
 	lastNumber      uint16
 	numTests        int // see testHandover
@@ -60,7 +60,7 @@ type address struct {
 
 // New returns a Steerer that has not changed anything yet.
 func New(kernel netif.Kernel, limits Limits) *Steerer {
-	return &Steerer{kernel: kernel, limits: limits, addresses: map[netip.Addr]*address{}}
+	return &Steerer{kernel: kernel, limits: limits, addresses: map[netip.Addr]*address{}, presences: map[netip.Addr]*presence{}}
 }
 
 func inBackground(name string, run func()) {
@@ -232,9 +232,6 @@ func (s *Steerer) Remove(addr netip.Addr) error {
 }
 
 func (s *Steerer) remove(addr netip.Addr) error {
-	if a := s.addresses[addr]; a != nil {
-		a.closePresence()
-	}
 	delete(s.addresses, addr)
 	defer func() {
 		if len(s.addresses) == 0 && s.conn.IsIdle() {
@@ -250,9 +247,7 @@ func (s *Steerer) remove(addr netip.Addr) error {
 
 // closeSockets also forgets all addresses.
 func (s *Steerer) closeSockets() {
-	for _, a := range s.addresses {
-		a.closePresence()
-	}
+	s.closePresences(func(*presence) bool { return true })
 	clear(s.addresses)
 	if s.events != nil {
 		_ = s.events.Close() // it only receives

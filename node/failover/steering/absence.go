@@ -22,7 +22,9 @@ const (
 	// awaitLinger is how long the packets of a peer that has returned still go straight to it, because other nodes may not know that yet.
 	awaitLinger = 2 * time.Second
 
-	knockInterval = time.Second
+	// presenceLifetime outlasts the interval at which a Steerer asks for a MAC address.
+	presenceLifetime = 1500 * time.Millisecond
+	knockInterval    = 500 * time.Millisecond
 )
 
 // absence is what this node knows and does about a peer whose probes do not return.
@@ -43,7 +45,7 @@ func (b *absence) seeSign(at time.Time) {
 	}
 }
 
-func (b *absence) isPresent() bool { return !b.signAt.IsZero() && b.awayFor < shortAwayLimit }
+func (b *absence) isPresent() bool { return time.Since(b.signAt) < presenceLifetime }
 
 // awaits reports whether a peer may still have connections.
 func (s *Service) awaits(a *address, id string) bool {
@@ -56,13 +58,19 @@ func (s *Service) awaits(a *address, id string) bool {
 }
 
 func (p *peer) hasEnded(way *path) bool {
-	return p.endedAt.After(p.heardAt) && p.endedAt.After(way.returnedAt)
+	return p.endedAt.After(p.heardAt) && p.endedAt.After(p.answeredKnockAt) && p.endedAt.After(way.returnedAt)
 }
 
 // looksFor reports whether this node must find out if a peer is away.
 func (s *Service) looksFor(a *address, id string, way *path) bool {
 	isConcerned := a.isAssigned || a.getsClients() || a.lists[id] != nil
 	return isConcerned && way.Misses >= missesUntilNoShare && s.offerOf(a, id).IsActive
+}
+
+// solicits reports whether that needs ARP, whose rate switches may limit.
+func (s *Service) solicits(a *address, id string, way *path) bool {
+	answersKnocks := time.Since(s.peer(id).answeredKnockAt) < presenceLifetime
+	return (a.isAssigned || a.getsClients()) && !answersKnocks && s.looksFor(a, id, way)
 }
 
 // followAbsences protects the connections of silent peers, and reports whether it has begun to prompt the clients of lost ones.
@@ -73,10 +81,11 @@ func (s *Service) followAbsences(a *address, f *facts) (hasLost bool) {
 			way.awayFor += f.elapsed
 		}
 		way.seeSign(s.peer(id).heardAt)
+		way.seeSign(s.peer(id).answeredKnockAt)
 		if list := a.lists[id]; list != nil {
 			way.seeSign(list.receivedAt)
 		}
-		if s.looksFor(a, id, way) && !s.peer(id).isResponsive() {
+		if s.looksFor(a, id, way) {
 			s.knock(s.peer(id))
 		}
 	}
@@ -89,7 +98,7 @@ func (s *Service) followAbsences(a *address, f *facts) (hasLost bool) {
 	return len(a.prompts) > numJobs
 }
 
-// knock tests whether the process of a peer has ended, although its machine runs.
+// knock tests the cluster port of a peer. Its kernel answers while its process stalls, and refuses once that has ended.
 func (s *Service) knock(p *peer) {
 	if p.isKnocking || p.link == "" || time.Since(p.knockedAt) < knockInterval {
 		return
@@ -105,7 +114,10 @@ func (s *Service) knock(p *peer) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		p.isKnocking = false
-		if errors.Is(err, syscall.ECONNREFUSED) {
+		switch {
+		case err == nil:
+			p.answeredKnockAt = began
+		case errors.Is(err, syscall.ECONNREFUSED):
 			p.endedAt = began
 		}
 	})
@@ -138,7 +150,7 @@ func (s *Service) judgeList(a *address, id string) {
 
 // promptShort prompts the clients that may wait for a page. If the owner's machine answers, the owner gets as long as for the others.
 func (s *Service) promptShort(a *address, list *connectionList, way *path) {
-	isDue := way.awayFor >= shortAwayLimit || way.Misses >= int(awayLimit/updateInterval)
+	isDue := (way.awayFor >= shortAwayLimit && !way.isPresent()) || way.Misses >= int(awayLimit/updateInterval)
 	if way.hasPromptedShort || !isDue {
 		return
 	}

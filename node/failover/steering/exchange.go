@@ -45,9 +45,10 @@ type peer struct {
 	offers  nodeOffers
 	heardAt time.Time
 
-	isKnocking bool // see Service.knock
-	knockedAt  time.Time
-	endedAt    time.Time // when its machine has last refused a connection to the cluster port
+	isKnocking      bool // see Service.knock
+	knockedAt       time.Time
+	answeredKnockAt time.Time
+	endedAt         time.Time // when its machine has last refused a connection to the cluster port
 
 	isCalling   bool
 	attemptedAt time.Time // when the last call that has ended began

@@ -91,7 +91,7 @@ func (s *Service) neighborsOf(a *address) (list []neighbor) {
 			isSilent:     a.isSilent(p, way),
 			isReachable:  way.works(),
 			isResponsive: p.isResponsive(),
-			isAwaited:    s.looksFor(a, id, way),
+			isAwaited:    s.solicits(a, id, way),
 			isPresent:    way.isPresent(),
 		})
 	}
