@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -290,4 +291,37 @@ func TestRestartedHolderKeepsConnectionsOfOthers(t *testing.T) {
 		holder.AwaitStartup()
 		checkAllComplete(uploads, 0)
 	})
+}
+
+func TestNodeThatGivesUpItsTrafficKeepsRequests(t *testing.T) {
+	t.Parallel()
+	for name, strike := range map[string]func(*checkedSite, *nodetest.Node){
+		"local check": func(s *checkedSite, n *nodetest.Node) { s.fail(n) },
+		"descriptors": func(s *checkedSite, n *nodetest.Node) {
+			n.Inject(acceptFailsOnPort80)
+			n.Get("/")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+				s := &checkedSite{readinessSite{Cluster: c}}
+				s.pass(c.Nodes...)
+				for _, n := range c.Nodes {
+					n.MainConf = "local_check " + checkProgram + ";"
+				}
+				holder := startVIPSite(c, "")
+				waiting := startVIPWait(c)
+				time.Sleep(time.Second)
+				strike(s, holder)
+				awaitVIPMove(c, holder)
+				if waiting.endsWithin(time.Second) {
+					c.T.Fatalf("the request has ended at the move, with %.30q and the error %v", waiting.response, waiting.err)
+				}
+				if !waiting.endsWithin(time.Minute) || !strings.HasPrefix(waiting.response, "HTTP/1.1 200") {
+					c.T.Errorf("the request has ended with %.30q and the error %v", waiting.response, waiting.err)
+				}
+			})
+		})
+	}
 }
