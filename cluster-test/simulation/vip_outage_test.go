@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"syscall"
@@ -324,4 +325,46 @@ func TestNodeThatGivesUpItsTrafficKeepsRequests(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The second address makes a survivor keep an offer of the dead node.
+func TestPowerLossResetsClientsBesideSecondAddress(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		second := netip.MustParseAddr(nodetest.VirtualIP).Next()
+		holder := startVIPSite(c, fmt.Sprintf("distribute prefer=n1; address %s/24 prefer=n2", second))
+		var waiting []*longRequest
+		for len(waiting) < 8 {
+			if r := startVIPWait(c); r.node == holder {
+				waiting = append(waiting, r)
+			}
+		}
+		time.Sleep(1500 * time.Millisecond)
+		holder.Unplug()
+		go holder.Kill()
+		time.Sleep(15 * time.Second)
+		for _, r := range waiting {
+			if !r.endsWithin(time.Millisecond) {
+				c.T.Fatal("15s after the power cut, a client has got no reset")
+			}
+		}
+	})
+}
+
+func TestNodeThatOthersReachIsNotAway(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		holder := startVIPSite(c, "distribute")
+		unheard := c.Others(holder)[0]
+		var waiting *longRequest
+		for waiting == nil || waiting.node != unheard {
+			waiting = startVIPWait(c)
+		}
+		time.Sleep(1500 * time.Millisecond)
+		unheard.Inject(simhost.Fault{Calls: simhost.Send, Peer: holder.Machine, Hang: true})
+		time.Sleep(20 * time.Second)
+		if strings.Contains(holder.Log(), "has lost") {
+			c.T.Error("the holder has given up the node's connections")
+		}
+	})
 }

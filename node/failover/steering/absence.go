@@ -54,7 +54,8 @@ func (s *Service) awaits(a *address, id string) bool {
 	if way == nil || !s.offerOf(a, id).IsActive {
 		return false
 	}
-	return !a.isSilent(p, way) || (way.awayFor < awayLimit && !p.hasEnded(way))
+	isAway := way.awayFor >= awayLimit && !p.isAlive // other nodes may reach it
+	return !a.isSilent(p, way) || (!isAway && !p.hasEnded(way))
 }
 
 func (p *peer) hasEnded(way *path) bool {
@@ -93,7 +94,7 @@ func (s *Service) followAbsences(a *address, f *facts) (hasLost bool) {
 		s.judgeList(a, id)
 	}
 	for id, way := range a.paths {
-		s.updateAwaited(a, a.lists[id], way)
+		s.updateAwaited(a, id, way)
 	}
 	return len(a.prompts) > numJobs
 }
@@ -168,9 +169,10 @@ func (s *Service) promptLostList(a *address, id string) {
 	s.logf(errorlog.Notice, a, "prompting the clients of %d connections that node %s has lost", len(list.connections), cmp.Or(list.ownerName, id))
 }
 
-// updateAwaited gives the kernel the connections of a peer whose probes do not return, before that counts as silent. list may be nil.
-func (s *Service) updateAwaited(a *address, list *connectionList, way *path) {
-	if time.Since(way.missedAt) >= awaitLinger {
+// updateAwaited gives the kernel the connections of a peer whose probes do not return, before that counts as silent.
+func (s *Service) updateAwaited(a *address, id string, way *path) {
+	list := a.lists[id]
+	if time.Since(way.missedAt) >= awaitLinger || !s.awaits(a, id) {
 		list = nil
 	}
 	isOutdated := list != nil && list.numChanges != way.awaitedChanges && time.Since(way.awaitedAt) >= renewInterval

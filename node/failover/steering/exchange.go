@@ -121,8 +121,14 @@ func (s *Service) followMembers(members []gossip.Member) {
 			p.lostAt = time.Now()
 		}
 		p.isAlive = isAlive[id]
-		isNeeded := func(a *address) bool { return s.needsOffer(a, id, isMember[id]) }
-		if time.Since(p.heardAt) < offerLifetime || slices.ContainsFunc(s.addresses, isNeeded) {
+		if time.Since(p.heardAt) < offerLifetime {
+			continue
+		}
+		p.offers.Offers = slices.DeleteFunc(slices.Clone(p.offers.Offers), func(o offer) bool {
+			a := s.findAddress(o.Addr)
+			return a == nil || !s.needsOffer(a, id, isMember[id])
+		})
+		if len(p.offers.Offers) > 0 {
 			continue
 		}
 		p.offers = nodeOffers{}
@@ -138,8 +144,6 @@ func (s *Service) needsOffer(a *address, id string, isMember bool) bool {
 	o := p.offerFor(a.addr)
 	way := a.paths[id]
 	switch {
-	case !o.Addr.IsValid():
-		return false
 	case way != nil && (!a.isSilent(p, way) || s.awaits(a, id)): // its kernel answers, as during its upgrade, or it may return
 		return true
 	case o.Stands && !o.IsActive:
@@ -253,7 +257,7 @@ func (s *Service) handleOffers(ctx context.Context, body []byte) ([]byte, error)
 	}
 	id := transport.CallerID(ctx)
 	p := s.peer(id)
-	hasChanged := offers.Process != p.offers.Process || offers.Version != p.offers.Version
+	hasChanged := !reflect.DeepEqual(offers, p.offers)
 	p.receive(offers)
 	if hasChanged {
 		s.update()
