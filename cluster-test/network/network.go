@@ -112,6 +112,9 @@ func (n *Network) Freeze() (thaw func()) {
 	return func() { n.ns.ip("link set switch up") }
 }
 
+// Flood makes the switch send all frames to all hosts, as it does for a MAC address that it has forgotten.
+func (n *Network) Flood() { n.ns.ip("link set switch type bridge ageing_time 0") }
+
 // Heal removes all blocks and packet loss. Unplugged hosts stay unplugged.
 func (n *Network) Heal() {
 	n.updateRules(func() {

@@ -484,6 +484,19 @@ func TestVirtualIPReleasesClientsAfterPowerLoss(t *testing.T) {
 	})
 }
 
+func TestVirtualIPNamesFirewallThatDropsPrompts(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("prefer=n1")
+	for _, n := range s.Nodes[1:] {
+		n.Host.Filter("output", "ip saddr 10.77.1.200 ct state != established drop")
+	}
+	s.start()
+	s.awaitServers(s.Nodes[0])
+	s.openListeners(1)
+	s.cutPower(s.Nodes[0])
+	s.Await("the cause", func() error { return harness.CheckLogged("this node's firewall drops the segments", s.Nodes[1:]...) })
+}
+
 // TestVirtualIPKeepsConnectionsOfManyAddresses moves all addresses of a node at once, which must fit in the time for one.
 func TestVirtualIPKeepsConnectionsOfManyAddresses(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)

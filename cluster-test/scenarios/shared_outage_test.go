@@ -3,6 +3,7 @@ package scenarios
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -191,4 +192,42 @@ func TestVirtualIPDistributesWithLastRelease(t *testing.T) {
 	s.freezeSwitch(4 * time.Second)
 	s.awaitServers(s.Nodes...)
 	s.awaitHolder()
+}
+
+// The kernel removes an expired address late while it is busy, so the address may outlast the rules.
+func TestVirtualIPResetsNothingAfterRulesHaveExpired(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("distribute prefer=n1")
+	s.start()
+	s.awaitServers(s.Nodes...)
+	holder := s.awaitHolder(s.Nodes[1:]...)
+	check := s.startBystanders()
+	var pausing sync.WaitGroup
+	pausing.Go(func() { pause(t.Context(), descendants(holder.PID()), 8*time.Second) })
+	for range 7 {
+		sleepCtx(t.Context(), time.Second/2)
+		holder.Host.IP("addr replace 10.77.1.200/32 dev eth0 valid_lft 2 preferred_lft 0")
+		sleepCtx(t.Context(), time.Second/2)
+	}
+	pausing.Wait()
+	s.awaitServers(s.Nodes...)
+	check()
+}
+
+// With br_netfilter, the rules of each node also see the frames that the switch floods to the others.
+func TestVirtualIPIgnoresFloodedFrames(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("distribute")
+	for i, n := range s.Nodes {
+		if n.Host.InNamespace(func() error { return os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("1"), 0) }) != nil {
+			t.Skip("the kernel lacks br_netfilter")
+		}
+		n.Host.IP("addr flush dev eth0", "link set eth0 down", "link set eth0 name port0", "link add eth0 type bridge",
+			"link set port0 master eth0 up", "link set eth0 up", fmt.Sprintf("addr add 10.77.1.%d/24 dev eth0", i+1),
+			"route add default via 10.77.1.254")
+	}
+	s.subnet.Flood()
+	s.start()
+	s.awaitServers(s.Nodes...)
+	s.checkDrainsBreakNothing()
 }

@@ -34,6 +34,9 @@ func expression(name string, attrs ...[]byte) Expr {
 // Field is a part of a packet.
 type Field struct{ base, offset, len int }
 
+// EthernetDest is the MAC address to which a frame was sent.
+var EthernetDest = Field{base: unix.NFT_PAYLOAD_LL_HEADER, len: 6}
+
 // NetworkField returns a field of the IP or ARP header.
 func NetworkField(offset, length int) Field {
 	return Field{base: unix.NFT_PAYLOAD_NETWORK_HEADER, offset: offset, len: length}
@@ -184,9 +187,14 @@ func Limit(perSecond int) Expr {
 //
 // No other property of a socket is safe to use. Before Linux 5.15.168, 6.1.111, 6.6.52 and 6.10.11, "wildcard", "mark" and "cgroupv2" leak
 // a socket that is in its handshake or in TIME_WAIT (CVE-2024-46855), and a rule cannot exclude those.
-func HasNonTransparentSocket() Expr {
+func HasNonTransparentSocket() Expr { return hasSocket(0) }
+
+// HasTransparentSocket is the opposite of HasNonTransparentSocket, but neither matches without a socket.
+func HasTransparentSocket() Expr { return hasSocket(1) }
+
+func hasSocket(transparency byte) Expr {
 	load := expression("socket", number(nftaSocketKey, nftSocketTransparent), number(nftaSocketDreg, register))
-	return slices.Concat(load, Equals([]byte{0}))
+	return slices.Concat(load, Equals([]byte{transparency}))
 }
 
 // TProxy matches if a socket with IP_TRANSPARENT has the packet's connection, or listens on port. It delivers the packet there.

@@ -21,6 +21,7 @@ var (
 	Integer = KeyType{id: 4, len: 4} // in the byte order of the machine
 	IPv4    = KeyType{id: 7, len: 4}
 	IPv6    = KeyType{id: 8, len: 16}
+	MAC     = KeyType{id: 9, len: 6}
 	Port    = KeyType{id: 13, len: 2}
 )
 

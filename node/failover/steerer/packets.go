@@ -144,13 +144,25 @@ func (s *Steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {
 	if err := b.Commit(); err != nil && !errors.Is(err, nft.ErrPending) {
 		return asBusy(err)
 	}
+	return sendPrompts(fd, addr, connections)
+}
+
+func sendPrompts(fd int, addr netip.Addr, connections []netif.Flow) error {
+	numRefused := 0
+	kinds := []byte{flagACK, flagSYN | flagACK}
 	for _, c := range connections {
-		for _, flags := range []byte{flagACK, flagSYN | flagACK} {
+		for _, flags := range kinds {
 			prompt := emptySegment{from: netip.AddrPortFrom(addr, c.Port), to: c.Client, flags: flags}
-			if err := unix.Sendto(fd, prompt.packet(), 0, sockaddrOf(c.Client.Addr())); errors.Is(err, unix.EAGAIN) {
-				return os.NewSyscallError("sendto", err) // other errors concern only one client
+			switch err := unix.Sendto(fd, prompt.packet(), 0, sockaddrOf(c.Client.Addr())); { // other errors concern only one client
+			case errors.Is(err, unix.EAGAIN):
+				return os.NewSyscallError("sendto", err)
+			case errors.Is(err, unix.EPERM):
+				numRefused++
 			}
 		}
+	}
+	if numRefused > 0 && numRefused == len(kinds)*len(connections) {
+		return fmt.Errorf("this node's firewall drops the segments; accept all output from %s before its rules for connection states", addr)
 	}
 	return nil
 }

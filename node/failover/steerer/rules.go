@@ -1,9 +1,11 @@
 package steerer
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -160,7 +162,8 @@ func (r rules) addSteering() {
 	r.addLocalChain()
 	r.addExpiredChain()
 	r.AddChain("steer")
-	r.AddRule("steer", nft.MetaIs(unix.NFT_META_IIFTYPE, binary.NativeEndian.AppendUint16(nil, unix.ARPHRD_LOOPBACK)...), nft.Goto("local"))
+	r.AddRule("steer", isFromLinkOfType(unix.ARPHRD_LOOPBACK), nft.Goto("local"))
+	r.addForeignFrames()
 	r.AddRule("steer", r.isExpired(), nft.Goto("expired"))
 	r.AddRule("steer", r.source.Is(r.probeSource.AsSlice()...), nft.Goto("probe"))
 	for i := range r.Groups {
@@ -173,6 +176,26 @@ func (r rules) addSteering() {
 	r.AddRule("prerouting", isForAddr, nft.Count(receivedCounter), isTCP(), hasNoSYN(), r.isOwnConnection(), nft.Accept())
 	r.AddRule("prerouting", isForAddr, nft.Goto("steer"))
 	r.addMarking()
+}
+
+// addForeignFrames ignores the frames that a switch has flooded although they are for a peer. With br_netfilter, a bridge shows them to the
+// hook, and the search would skip that peer.
+func (r rules) addForeignFrames() {
+	var macs [][]byte
+	for _, p := range r.Peers {
+		mac, _ := net.ParseMAC(p.MAC) // Apply has checked it
+		isListed := slices.ContainsFunc(macs, func(other []byte) bool { return bytes.Equal(other, mac) })
+		if mac != nil && mac.String() != r.link.MAC && !isListed {
+			macs = append(macs, mac)
+		}
+	}
+	if len(macs) > 0 {
+		r.AddRule("steer", isFromLinkOfType(unix.ARPHRD_ETHER), nft.Load(nft.EthernetDest), r.IsOneOf(nft.MAC, macs), nft.Accept())
+	}
+}
+
+func isFromLinkOfType(kind uint16) nft.Expr {
+	return nft.MetaIs(unix.NFT_META_IIFTYPE, binary.NativeEndian.AppendUint16(nil, kind)...)
 }
 
 func hasNoSYN() nft.Expr { return tcpFlags.HasBits([]byte{flagSYN}, []byte{0}) }
@@ -291,9 +314,10 @@ func (r rules) addLocalChain() {
 }
 
 // addExpiredChain adds the chain for the time in which weir has stalled or crashed. The address may outlast the lease, and its kernel
-// would then reset the connections that peers search for.
+// would then reset the connections of other nodes. A transparent listener shows that weir still runs.
 func (r rules) addExpiredChain() {
 	r.AddChain("expired")
+	r.AddRule("expired", isTCP(), hasNoSYN(), nft.HasTransparentSocket(), nft.Drop())
 	r.AddRule("expired", r.isFromClient(), nft.Accept())
 	r.AddRule("expired", isTCP(), nft.Jump("connection"))
 	r.AddRule("expired", isTCP(), nft.Drop())

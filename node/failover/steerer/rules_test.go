@@ -52,7 +52,7 @@ func TestRulesAskSocketsOnlyForTransparency(t *testing.T) {
 			t.Fatal(err)
 		}
 		uses := regexp.MustCompile(`\bsocket \w+`).FindAllString(runNFT(t, "list table "+table), -1)
-		if !slices.Equal(uses, []string{"socket transparent"}) {
+		if !slices.Equal(slices.Compact(uses), []string{"socket transparent"}) {
 			t.Errorf("the table %s has %q", table, uses)
 		}
 	}
