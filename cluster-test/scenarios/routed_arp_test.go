@@ -95,7 +95,7 @@ func TestBGPHidesOnlyItsAddressesFromARP(t *testing.T) {
 	rebooted.IP("link del eth0")
 	mustRunScript(t, rebooted, "sed -i -E 's/expires [0-9ms]+/expires 200ms/g' "+saved+"; nft -f "+saved)
 	c.Await("the end of the saved addresses", func() error {
-		if rules := mustRunScript(t, rebooted, "nft list ruleset"); strings.Contains(rules, onLink) {
+		if rules := mustRunScript(t, rebooted, "nft list set arp weir hidden"); strings.Contains(rules, onLink) {
 			return errors.New(rules)
 		}
 		return nil

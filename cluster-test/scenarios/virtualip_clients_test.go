@@ -1,8 +1,10 @@
 package scenarios
 
 import (
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -47,9 +49,8 @@ func (s *vipSessions) dial(port string) (net.Conn, error) {
 	return conn, err
 }
 
-// checkWaitingClientsClosed runs do on the holder while a stream client and a WebSocket wait, and checks how soon they
-// are disconnected.
-func (s *vipSessions) checkWaitingClientsClosed(what string, most time.Duration, do func(n *vipNode)) *vipNode {
+// startWaitingClients returns a stream client and a WebSocket, by their ports.
+func (s *vipSessions) startWaitingClients() map[string]net.Conn {
 	s.t.Helper()
 	conns := map[string]net.Conn{}
 	for port, message := range map[string]string{
@@ -60,19 +61,27 @@ func (s *vipSessions) checkWaitingClientsClosed(what string, most time.Duration,
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		defer conn.Close()
+		s.t.Cleanup(func() { conn.Close() })
 		if _, err := conn.Write([]byte(message)); err != nil {
 			s.t.Fatal(err)
 		}
 		<-s.waiting
 		conns[port] = conn
 	}
+	return conns
+}
+
+// checkWaitingClientsClosed runs do on the holder while clients wait, and checks how soon they are disconnected.
+func (s *vipSessions) checkWaitingClientsClosed(what string, most time.Duration, do func(n *vipNode)) *vipNode {
+	s.t.Helper()
+	conns := s.startWaitingClients()
 	n := s.holder()
 	begin := time.Now()
 	do(n)
 	for port, conn := range conns {
 		_, err := io.Copy(io.Discard, conn)
 		waited := time.Since(begin)
+		conn.Close()
 		s.t.Logf("%s: the client waiting on port %s was disconnected after %v: %v", what, port, waited.Round(time.Millisecond), err)
 		if waited > most {
 			s.t.Errorf("%s: the client waiting on port %s was disconnected after %v, want at most %v", what, port, waited, most)
@@ -126,7 +135,7 @@ func (s *vipSessions) checkShortSessionsSurvive(what string, do func(n *vipNode)
 }
 
 // TestClientsOfVirtualIP checks that a planned move interrupts no short session, even if the node runs as a non-root
-// user. When a node loses the address or stops, it must disconnect waiting clients while it can still reach them.
+// user. A node that stops must disconnect waiting clients while it can still reach them. One that is only cut off must keep them.
 func TestClientsOfVirtualIP(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
@@ -151,11 +160,20 @@ func TestClientsOfVirtualIP(t *testing.T) {
 
 	s.restart(s.checkShortSessionsSurvive("drained", sendSignal(syscall.SIGQUIT)))
 	s.restart(s.checkWaitingClientsClosed("stopped", maxPlannedOutage, sendSignal(syscall.SIGTERM)))
-	last := s.checkWaitingClientsClosed("cut off from all but its clients", 2*maxFailoverOutage, func(holder *vipNode) {
-		s.summary.expectOn(holder.Name, failover.KindVIPUnassigned)
-		s.otherNode(holder).killAll()
-		s.router.Unplug()
-	})
+	conns := s.startWaitingClients()
+	last := s.holder()
+	s.summary.expectOn(last.Name, failover.KindVIPUnassigned)
+	s.otherNode(last).killAll()
+	s.router.Unplug()
+	end := time.Now().Add(2 * maxFailoverOutage)
+	for port, conn := range conns {
+		conn.SetDeadline(end)
+		if _, err := io.Copy(io.Discard, conn); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("a node that is cut off has disconnected the client on port %s: %v", port, err)
+		}
+		end = time.Now().Add(time.Second)
+		defer conn.Close()
+	}
 	s.summary.awaitDetection()
 	s.router.Replug()
 	s.restart(s.otherNode(last))
