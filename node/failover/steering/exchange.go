@@ -28,6 +28,8 @@ const (
 	withdrawTimeout = 200 * time.Millisecond
 )
 
+var errNotRunning = errors.New("the node is starting or stopping")
+
 // nodeOffers has a node's offers for the addresses for which some node is active. It is an RPC format.
 type nodeOffers struct {
 	Process uint64  `json:"process"`          // random
@@ -253,7 +255,7 @@ func (s *Service) handleOffers(ctx context.Context, body []byte) ([]byte, error)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx == nil {
-		return nil, errors.New("the node is starting or stopping")
+		return nil, errNotRunning
 	}
 	id := transport.CallerID(ctx)
 	p := s.peer(id)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -45,10 +46,10 @@ func (s *Service) Keep(ctx context.Context, successors map[netip.Addr]string) (k
 // move is the preparation of one address for its release.
 type move struct {
 	*address
-	successorID  string
-	beganAt      time.Time
-	agreedAt     time.Time // when the successor had this node's offer
-	isUnanswered bool      // a call of the successor has failed
+	successorID   string
+	beganAt       time.Time
+	agreedAt      time.Time // when the successor had this node's offer
+	isUnconfirmed bool      // the successor has neither agreed nor refused in time
 }
 
 func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]string) (kept []netip.Addr) {
@@ -59,8 +60,8 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 		s.locked(func() {
 			s.update()
 			pending = slices.DeleteFunc(pending, func(m *move) bool {
-				isVerified, reason := s.checkMove(m)
-				isInDoubt := !isVerified && (ctx.Err() != nil || m.isUnanswered)
+				isVerified, reason := s.checkMove(m, ctx.Err() != nil)
+				isInDoubt := m.isUnconfirmed && s.knowsStandingOffer(m)
 				switch {
 				case isInDoubt:
 					kept = append(kept, m.addr)
@@ -72,7 +73,7 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 				case reason != "":
 					s.refuseMove(m.address, reason)
 				}
-				return isVerified || isInDoubt || reason != ""
+				return isVerified || reason != ""
 			})
 		})
 		if len(pending) > 0 {
@@ -83,6 +84,12 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 	s.closeClientsOn(successorAddrs)
 	s.wakeLoop()
 	return kept
+}
+
+// knowsStandingOffer reports whether the successor has answered an earlier offer, so that it can pass packets on without a further one.
+func (s *Service) knowsStandingOffer(m *move) bool {
+	theirs := s.peer(m.successorID).offerFor(m.addr)
+	return m.checkOffer(&theirs) == ""
 }
 
 // keepUnverified keeps the connections of a move whose successor has not confirmed it, like those of an address that was lost.
@@ -159,7 +166,7 @@ func (s *Service) findObstacles(addresses []*address, f *facts) map[netip.Addr]s
 }
 
 // checkMove reports whether the successor passes packets on, or why it will not. With neither result, the check must be repeated.
-func (s *Service) checkMove(m *move) (isVerified bool, reason string) {
+func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason string) {
 	p := s.peer(m.successorID)
 	hasCalled := !p.attemptedAt.Before(m.beganAt)
 	hasResponded := hasCalled && p.err == nil
@@ -170,13 +177,17 @@ func (s *Service) checkMove(m *move) (isVerified bool, reason string) {
 	case m.kept == nil || s.ctx == nil:
 		return false, "this node has stopped passing on packets"
 	case hasCalled && p.err != nil && !p.hasTimedOut:
-		m.isUnanswered = true
+		m.isUnconfirmed = !strings.Contains(p.err.Error(), errNotRunning.Error())
+		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
 	case hasResponded && m.checkOffer(&theirs) != "":
 		return false, fmt.Sprintf("node %s %s", p.name, m.checkOffer(&theirs))
 	case hasResponded && m.hasHook && m.kept.HadRoute && !theirs.HasRoute:
 		return false, fmt.Sprintf(`node %s has no default route, so the "run=" program may remove that of this node`, p.name)
 	case hasResponded && m.paths[m.successorID].works():
 		return true, ""
+	case isTimeUp:
+		m.isUnconfirmed = true
+		return false, fmt.Sprintf("node %s has not responded within %v", p.name, time.Since(m.beganAt).Round(100*time.Millisecond))
 	case m.failing.Holds(): // this node's probes cannot return yet
 	case hasResponded && m.agreedAt.IsZero():
 		m.agreedAt = time.Now()

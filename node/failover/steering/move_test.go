@@ -138,6 +138,7 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 	t.Parallel()
 	cases := map[string]*struct {
 		site        moveSite
+		hasOffered  bool // the successor has, before the move
 		cancelAfter time.Duration
 		reason      string // empty if the connections are kept
 		within      time.Duration
@@ -148,11 +149,18 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 		"broken path":    {site: moveSite{isPathBroken: true}, reason: "a test packet", within: 300 * time.Millisecond},
 		"frozen successor": {
 			site:   moveSite{successorDelay: time.Hour},
+			reason: "node successor has not responded within 4s",
 			within: 4100 * time.Millisecond,
+		},
+		"frozen successor that knows the holder": {
+			site:       moveSite{successorDelay: time.Hour},
+			hasOffered: true,
+			within:     4100 * time.Millisecond,
 		},
 		"another failure": {
 			site:        moveSite{successorDelay: time.Hour},
 			cancelAfter: time.Second,
+			reason:      "node successor has not responded within 1s",
 			within:      1100 * time.Millisecond,
 		},
 	}
@@ -168,6 +176,11 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 					time.AfterFunc(c.cancelAfter, cancel)
 				}
 				a := s.addresses[0]
+				if c.hasOffered {
+					s.locked(func() {
+						s.peer("successor").receive(nodeOffers{Offers: []offer{{Addr: a.addr, NodeAddr: netip.MustParseAddr(successorIP)}}})
+					})
+				}
 				kept := s.Keep(ctx, map[netip.Addr]string{a.addr: "successor"})
 				if took := time.Since(c.site.began); took > c.within {
 					t.Errorf("the preparation took %v, want at most %v", took, c.within)
