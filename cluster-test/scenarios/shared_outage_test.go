@@ -35,6 +35,14 @@ func (s *sharedSite) pauseAll(n *harness.Node, d time.Duration) {
 	pause(s.T.Context(), append(descendants(n.PID()), n.PID()), d)
 }
 
+// checkPauseSparesYoungConnections pauses a node right after connections have begun, which no other node knows yet.
+func (s *sharedSite) checkPauseSparesYoungConnections(n *harness.Node) {
+	s.T.Helper()
+	young := s.startLongClients(12, s.openWebSocket)
+	s.pauseAll(n, 7*time.Second)
+	s.checkAllComplete(young)
+}
+
 func (s *sharedSite) freezeSwitch(d time.Duration) {
 	thaw := s.subnet.Freeze()
 	defer thaw()
@@ -62,7 +70,11 @@ func TestVirtualIPKeepsConnectionsThroughOutages(t *testing.T) {
 		s.AwaitHealthy()
 		check()
 
+		s.checkPauseSparesYoungConnections(s.awaitHolder())
+		s.AwaitHealthy()
+
 		holder = s.awaitHolder()
+		s.awaitServers(holder)
 		check = s.startBystanders()
 		holder.Host.Unplug()
 		sleepCtx(t.Context(), 8*time.Second)
@@ -83,7 +95,7 @@ func TestVirtualIPDistributesThroughOutages(t *testing.T) {
 	for _, outage := range []func(){
 		func() { s.freezeSwitch(4 * time.Second) },
 		func() { pause(t.Context(), descendants(n2.PID()), 8*time.Second) }, // only its privileged process
-		func() { s.pauseAll(n1, 6*time.Second) },
+		func() { s.checkPauseSparesYoungConnections(n1) },
 	} {
 		check := s.startBystanders()
 		outage()

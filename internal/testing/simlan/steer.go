@@ -54,8 +54,11 @@ func (n *NIC) nextHop(s Segment, at stage) (netip.Addr, stage) {
 	defer n.mu.Unlock()
 	own := n.own.Addr()
 	t := n.liveTable(s.Addr)
-	if t == nil || at == stageFinal || s.Owner == own {
+	if t == nil || s.Owner == own {
 		return own, at
+	}
+	if at == stageFinal {
+		return t.keeperOfUnknown(own), at
 	}
 	i := slices.IndexFunc(t.Groups, func(g netif.PortGroup) bool { return g.Protocol == netif.TCP && slices.Contains(g.Ports, s.Port) })
 	if i < 0 {
@@ -87,10 +90,20 @@ func (n *NIC) nextHop(s Segment, at stage) (netip.Addr, stage) {
 		return first, stagePrompted
 	case at == stageSearching && next.IsValid():
 		return next, stageSearching
-	case at == stageSearching:
+	case at == stageSearching && server != own:
 		return server, stageFinal
+	case at == stageSearching || first == own:
+		return t.keeperOfUnknown(own), at
 	}
 	return first, stageSearching
+}
+
+// keeperOfUnknown returns own, or the zero Addr if the plan drops a segment whose connection no machine has.
+func (t *table) keeperOfUnknown(own netip.Addr) netip.Addr {
+	if t.DropsUnknown {
+		return netip.Addr{}
+	}
+	return own
 }
 
 func lowestAbove(ascending []netip.Addr, addr netip.Addr) netip.Addr {

@@ -111,9 +111,11 @@ type SteeringPlan struct {
 	OnLoopback  bool          // the machine has the address on its loopback interface
 	IsHidden    bool          // it has it nowhere else, and must not answer ARP for it
 	GetsClients bool          // routers send it the clients' packets
-	QUICIDs     []uint32      // the first four bytes of the connection IDs that this node has issued
-	Peers       []SteeringPeer
-	Groups      []PortGroup
+	// DropsUnknown means that a TCP segment whose connection no node has causes no reset, unless it may carry a SYN cookie.
+	DropsUnknown bool
+	QUICIDs      []uint32 // the first four bytes of the connection IDs that this node has issued
+	Peers        []SteeringPeer
+	Groups       []PortGroup
 }
 
 // SteeringPeer is another node in the subnet.

@@ -11,6 +11,7 @@
 //	guard.go      what happens while a firewall reload has deleted a table
 //	packets.go    probes of the path, and prompts for clients
 //	presence.go   asking silent peers for their MAC addresses
+//	cookies.go    noticing SYN cookies, which must not be dropped
 //	obstacles.go  uses of an address that passing on packets cannot preserve
 //	modules.go    loading the kernel's modules ahead of a move
 //	sockets.go    the machine's TCP sockets

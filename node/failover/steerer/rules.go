@@ -332,12 +332,16 @@ func (r rules) addGroup(chain string, g *netif.PortGroup) {
 		isSYN := slices.Concat(isTCP(), tcpFlags.HasBits([]byte{flagSYN | flagACK}, []byte{flagSYN}))
 		r.AddRule(chain, isSYN, r.isFromClient(), share)
 		r.AddRule(chain, isSYN, nft.Accept())
-		r.AddRule(chain, r.ttl.Is(stageFinal), nft.Accept())
+		unknown := nft.Accept()
+		if r.DropsUnknown {
+			unknown = nft.Drop()
+		}
 		r.AddRule(chain, nft.Jump("connection"))
+		r.AddRule(chain, r.ttl.Is(stageFinal), unknown)
 		r.AddRule(chain, r.isFromClient(), share)
 		r.AddRule(chain, r.loadFlow(), nft.SetPriorityFrom(mapAwaited), r.handOver(stageFinal), nft.Drop())
 		r.addPromptedSearch(chain, g.Search)
-		r.addSearch(chain, g.Search, share, nft.Accept())
+		r.addSearch(chain, g.Search, share, unknown)
 	case netif.UDP:
 		keep := nft.Goto("session")
 		r.AddRule(chain, r.ttl.Is(stageFinal), keep)

@@ -35,6 +35,7 @@ type Steerer struct {
 	presences map[netip.Addr]*presence // by this node's address in their subnets
 	events    io.Closer                // nil while there are no addresses
 	prompts   promptBudget
+	cookies   cookieWatch
 	conn      nft.Conn
 	packets   *os.File // sends the probes; nil until it is needed
 }
@@ -96,6 +97,7 @@ func (s *Steerer) Apply(plan netif.SteeringPlan) error {
 		s.addresses[plan.Addr] = a
 	}
 	hasOrderChanged := !reflect.DeepEqual(a.Groups, plan.Groups)
+	plan.DropsUnknown = !s.cookies.areInUse() && plan.DropsUnknown
 	a.setPlan(&plan, &l)
 	hasSpreadPorts := slices.ContainsFunc(plan.Groups, func(g netif.PortGroup) bool { return isSpread(&g) })
 	a.hasShortcut = plan.GetsClients && hasSpreadPorts && s.allowsShortcut.Load()

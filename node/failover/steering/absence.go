@@ -16,7 +16,8 @@ import (
 const (
 	// awayLimit is how long a node must have given no sign of life before its long connections are reset. An outage of 8 s stays below it,
 	// and with the time to notice the silence, clients learn of a power cut within 15 s.
-	awayLimit = 10 * time.Second
+	awayLimit       = 10 * time.Second
+	missesUntilAway = int(awayLimit / updateInterval)
 	// shortAwayLimit is the same for the other connections, whose clients may wait for a page.
 	shortAwayLimit = time.Second
 	// awaitLinger is how long the packets of a peer that has returned still go straight to it, because other nodes may not know that yet.
@@ -62,9 +63,20 @@ func (p *peer) hasEnded(way *path) bool {
 	return p.endedAt.After(p.heardAt) && p.endedAt.After(p.answeredKnockAt) && p.endedAt.After(way.returnedAt)
 }
 
+// awaitsStalledPeer reports whether a peer has just stopped returning probes, although its machine answers. That is no crash, so the
+// connections that are too young for its list wait for it too.
+func (s *Service) awaitsStalledPeer(a *address) bool {
+	for id, way := range a.paths {
+		if way.Misses >= missesUntilNoShare && way.Misses < missesUntilAway && way.isPresent() && s.awaits(a, id) {
+			return true
+		}
+	}
+	return false
+}
+
 // looksFor reports whether this node must find out if a peer is away.
 func (s *Service) looksFor(a *address, id string, way *path) bool {
-	isConcerned := a.isAssigned || a.getsClients() || a.lists[id] != nil
+	isConcerned := a.isAssigned || a.serves || a.lists[id] != nil
 	return isConcerned && way.Misses >= missesUntilNoShare && s.offerOf(a, id).IsActive
 }
 
@@ -151,7 +163,7 @@ func (s *Service) judgeList(a *address, id string) {
 
 // promptShort prompts the clients that may wait for a page. If the owner's machine answers, the owner gets as long as for the others.
 func (s *Service) promptShort(a *address, list *connectionList, way *path) {
-	isDue := (way.awayFor >= shortAwayLimit && !way.isPresent()) || way.Misses >= int(awayLimit/updateInterval)
+	isDue := (way.awayFor >= shortAwayLimit && !way.isPresent()) || way.Misses >= missesUntilAway
 	if way.hasPromptedShort || !isDue {
 		return
 	}
