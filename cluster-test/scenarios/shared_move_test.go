@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -482,6 +483,32 @@ func TestVirtualIPReleasesClientsAfterPowerLoss(t *testing.T) {
 			s.Await("a kernel without weir's rules", func() error { return s.leftovers(n) })
 		}
 	})
+}
+
+// A prompt makes the node's firewall track a connection in the wrong direction, and drop a later SYN from the same port.
+func TestVirtualIPPromptBlocksNoPort(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("prefer=n1")
+	s.start()
+	s.awaitServers(s.Nodes[0])
+	gone := s.openListeners(1)["n1"][0].Conn.(*net.TCPConn)
+	s.cutPower(s.Nodes[0])
+	gone.SetLinger(0)
+	gone.Close()
+	s.Await("the prompts", func() error { return harness.CheckLogged("that node n1 has lost", s.Nodes[1:]...) })
+	for _, n := range s.Running() {
+		s.Await("a kernel without weir's rules", func() error { return s.leftovers(n) })
+	}
+	err := s.Clients.InNamespace(func() error {
+		conn, err := (&net.Dialer{LocalAddr: gone.LocalAddr(), Timeout: 10 * time.Second}).Dial("tcp", s.hostPort(80))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	if err != nil {
+		t.Error(err)
+	}
 }
 
 func TestVirtualIPNamesFirewallThatDropsPrompts(t *testing.T) {

@@ -338,6 +338,8 @@ func (r rules) addGroup(chain string, g *netif.PortGroup) {
 		}
 		r.AddRule(chain, nft.Jump("connection"))
 		r.AddRule(chain, r.ttl.Is(stageFinal), unknown)
+		// A prompt has made this machine's firewall track the connection in reverse, which would block the port without this reset.
+		r.AddRule(chain, isTCP(), tcpFlags.HasBits([]byte{flagRST}, []byte{flagRST}), r.loadFlow(), nft.IsIn(setPrompted), nft.Accept())
 		r.AddRule(chain, r.isFromClient(), share)
 		r.AddRule(chain, r.loadFlow(), nft.SetPriorityFrom(mapAwaited), r.handOver(stageFinal), nft.Drop())
 		r.addPromptedSearch(chain, g.Search)
