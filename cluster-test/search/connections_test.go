@@ -182,11 +182,13 @@ func (r *run) connectionsMeetStop(method string, nodes []*node) {
 	r.disturbResets()
 	r.interruptPaths(r.nodes, time.Now())
 	lacksSuccessor := noNodeCanServe.unless(slices.ContainsFunc(r.nodes, r.promises.couldServe))
+	isReachable := func(n *node) bool { return r.promises.couldServe(n) && r.has(n, reachPeers) }
+	quitsAlone := cmp.Or(lacksSuccessor, noSuccessor.unless(slices.ContainsFunc(r.nodes, isReachable)))
 	isQuitting := func(n *node) bool { return n.stopped && !slices.Contains(nodes, n) }
-	excuseConnections(r.connectionsOn(filter(r.nodes, isQuitting)...), lacksSuccessor)
+	excuseConnections(r.connectionsOn(filter(r.nodes, isQuitting)...), quitsAlone)
 	if method == "quit" {
 		r.limitConnections(nodes...)
-		excuseConnections(r.connectionsOn(nodes...), lacksSuccessor)
+		excuseConnections(r.connectionsOn(nodes...), quitsAlone)
 		return
 	}
 	for _, c := range r.connectionsOn(nodes...) {
