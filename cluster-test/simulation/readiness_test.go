@@ -234,6 +234,24 @@ func TestReadinessOfFlappingNodeIsDelayed(t *testing.T) {
 	})
 }
 
+func TestRestartsDuringFaultCountNoFailures(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	runReadinessSite(t, 3, "", func(s *readinessSite) {
+		defer s.sendRequests(s.first.Addr.String(), "/plain")()
+		repair := s.first.Inject(noRouteToBackends)
+		s.awaitReadiness(10*time.Second, s.first, "unable to reach an upstream")
+		for range 3 {
+			s.first.Stop()
+			time.Sleep(10 * time.Second)
+			s.first.Start()
+			s.awaitReadiness(15*time.Second, s.first, "unable to reach an upstream")
+		}
+		repair()
+		s.awaitReadiness(10*time.Second, s.first, "ready")
+	})
+}
+
 func TestReadinessNoticesRelapseWithoutClients(t *testing.T) {
 	testtier.Slow(t)
 	testtier.Race(t)

@@ -15,6 +15,8 @@ const (
 	maxDelay = 5 * time.Minute
 	// failureMemory is the time without a fault after which the failures are forgotten.
 	failureMemory = 10 * time.Minute
+	// rediscoveryTime is how long a new process may need to find the fault that the last one had.
+	rediscoveryTime = 30 * time.Second
 )
 
 // History is what Decide remembers.
@@ -22,6 +24,7 @@ type History struct {
 	Failures    int       // the recent ones
 	LastFaultAt time.Time // now, while IsFaulty
 	IsFaulty    bool      // traffic has left the node or would have, and the cause persists
+	ResumedAt   time.Time // when this process took over from one with a fault; zero once it has found one itself
 
 	Withdrawn      bool              // the node leaves its traffic to the others
 	WithdrawnFor   capability.Faults // 0 if it is only out of sync
@@ -51,10 +54,15 @@ func (h *History) CountFailure(at time.Time) {
 
 // recordFault records a fault that begins, unless one is known at or after that time.
 func (h *History) recordFault(at time.Time) {
-	if !h.IsFaulty && at.Sub(h.LastFaultAt) >= firstDelay {
+	if !at.After(h.LastFaultAt) {
+		return
+	}
+	isKnown := h.IsFaulty || at.Sub(h.ResumedAt) < rediscoveryTime
+	if !isKnown && at.Sub(h.LastFaultAt) >= firstDelay {
 		h.CountFailure(at)
 	}
-	h.extendFault(at)
+	h.LastFaultAt = at
+	h.ResumedAt = time.Time{}
 }
 
 func (h *History) extendFault(until time.Time) {

@@ -30,6 +30,7 @@ type FlapHistory struct {
 	Failures    int       `json:"failures,omitempty"`
 	LastFaultAt time.Time `json:"last_fault_at,omitzero"`
 	Running     bool      `json:"running,omitempty"` // a process that finds this set follows a crash
+	Faulty      bool      `json:"faulty,omitempty"`  // the last fault has not ended
 	// KnownGateways lists the virtual IPs whose gateway has ever answered, and KnownRoutes those that have had a route; see clientLink.
 	KnownGateways []netip.Addr `json:"known_gateways,omitempty"`
 	KnownRoutes   []netip.Addr `json:"known_routes,omitempty"`
@@ -52,6 +53,9 @@ func (a *Agent) loadHistory() {
 		if saved.LastFaultAt.After(h.LastFaultAt) {
 			h.Failures = max(saved.Failures, 0)
 			h.LastFaultAt = earliest(saved.LastFaultAt, time.Now())
+			if saved.Faulty && time.Since(saved.LastFaultAt) < 2*saveFaultInterval {
+				h.ResumedAt = time.Now()
+			}
 		}
 		if !a.crashedAt.IsZero() {
 			h.CountFailure(a.crashedAt)
@@ -65,7 +69,7 @@ func (a *Agent) saveHistory(isRunning bool) {
 		return
 	}
 	h := a.opts.Readiness.History()
-	saved := FlapHistory{Failures: h.Failures, LastFaultAt: h.LastFaultAt, Running: isRunning}
+	saved := FlapHistory{Failures: h.Failures, LastFaultAt: h.LastFaultAt, Running: isRunning, Faulty: h.IsFaulty}
 	if h.IsFaulty && isRunning {
 		saved.LastFaultAt = h.LastFaultAt.Truncate(saveFaultInterval)
 	}
