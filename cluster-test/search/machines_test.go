@@ -228,6 +228,9 @@ func (r *run) addNode(locality string) {
 	r.start(n)
 }
 
+// simultaneousJoinTime covers the time within which two nodes count as having been started together.
+const simultaneousJoinTime = 7 * time.Second
+
 // prepareReplacement acts like an autoscaling group, which never runs "weir cluster remove". It adds a node before it shuts one down,
 // or after one has crashed. It does not destroy a quorum, which only an operator could recover.
 func (r *run) prepareReplacement(args []string) *plan {
@@ -243,6 +246,7 @@ func (r *run) prepareReplacement(args []string) *plan {
 		return nil
 	}
 	return &plan{nodes: nodes[:1], run: func() bool {
+		r.observeFor(time.Until(old.startedAt.Add(simultaneousJoinTime)))
 		if !r.promises.keepsQuorumWithout(old) {
 			r.observeFor(time.Until(r.promises.changedAt.Add(voterSettleTime + time.Second)))
 			r.promises.update()
