@@ -56,22 +56,46 @@ func (c *HTTP3Client) Disconnect() {
 	c.Conn = nil
 }
 
+func (c *HTTP3Client) connect(ctx context.Context) (err error) {
+	if c.Conn != nil {
+		return nil
+	}
+	c.Conn, err = c.transport.Dial(ctx, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(c.Addr)), c.TLS, c.Config)
+	if err != nil {
+		return err
+	}
+	c.http = (&http3.Transport{}).NewClientConn(c.Conn)
+	c.Dials++
+	return nil
+}
+
+// StartUpload sends the header of a request. The caller writes the body, and reads the response.
+func (c *HTTP3Client) StartUpload(ctx context.Context, path string) (*http3.RequestStream, error) {
+	if err := c.connect(ctx); err != nil {
+		return nil, err
+	}
+	s, err := c.http.OpenRequestStream(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.SendRequestHeader(newHTTP3Request(path))
+}
+
+func newHTTP3Request(path string) *http.Request {
+	req, _ := http.NewRequest("QUERY", "https://example.com"+path, nil) // for POST, quic-go would announce an empty body
+	return req
+}
+
 // Start sends body and returns the response with its body unread.
 func (c *HTTP3Client) Start(ctx context.Context, path, body string) (resp *http.Response, err error) {
 	for {
-		if c.Conn == nil {
-			c.Conn, err = c.transport.Dial(ctx, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(c.Addr)), c.TLS, c.Config)
-			if err != nil {
-				return nil, err
-			}
-			c.http = (&http3.Transport{}).NewClientConn(c.Conn)
-			c.Dials++
+		if err := c.connect(ctx); err != nil {
+			return nil, err
 		}
 		s, err := c.http.OpenRequestStream(ctx)
 		if err == nil {
 			s.SetDeadline(time.Now().Add(10 * Timeout))
-			req, _ := http.NewRequest("QUERY", "https://example.com"+path, nil) // for POST, quic-go would announce an empty body
-			if s.SendRequestHeader(req) == nil {                                // ReadResponse reports the other errors
+			if s.SendRequestHeader(newHTTP3Request(path)) == nil { // ReadResponse reports the other errors
 				io.WriteString(s, body)
 				s.Close()
 				resp, err = s.ReadResponse()

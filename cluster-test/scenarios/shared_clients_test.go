@@ -272,13 +272,17 @@ func (s *sharedSite) openUpload(size int) func() *longClient {
 			if err != nil {
 				return err
 			}
-			if body, err := io.ReadAll(resp.Body); err != nil || string(body) != strconv.Itoa(sent) {
-				return fmt.Errorf("the backend got %q of %d bytes: %v", body, sent, err)
-			}
-			return nil
+			return checkUploaded(resp, sent)
 		}
 		return &longClient{kind: "an upload", step: step, finish: finish}
 	}
+}
+
+func checkUploaded(resp *http.Response, sent int) error {
+	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != strconv.Itoa(sent) {
+		return fmt.Errorf("the backend got %q of %d bytes: %v", body, sent, err)
+	}
+	return nil
 }
 
 func (s *sharedSite) openHTTP3() *longClient {
@@ -299,6 +303,31 @@ func (s *sharedSite) openHTTP3() *longClient {
 		return nil
 	}
 	return &longClient{kind: "a download by HTTP/3", node: resp.Header.Get("X-Node"), step: step, finish: finish}
+}
+
+func (s *sharedSite) openHTTP3Upload() *longClient {
+	c := harness.NewHTTP3Client(s.T, s.Clients, s.hostPort(443))
+	stream, err := c.StartUpload(s.T.Context(), "/upload")
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	sent := 0
+	step := func() error {
+		stream.SetDeadline(time.Now().Add(harness.Timeout))
+		n, err := stream.Write(make([]byte, chunkSize))
+		sent += n
+		return err
+	}
+	finish := func() error {
+		defer c.Disconnect()
+		stream.Close()
+		resp, err := stream.ReadResponse()
+		if err != nil {
+			return err
+		}
+		return checkUploaded(resp, sent)
+	}
+	return &longClient{kind: "an upload by HTTP/3", step: step, finish: finish}
 }
 
 // openUDPSession sends datagrams that need fragments. The backend must see all of them come from one port of one node.

@@ -1,6 +1,8 @@
 package scenarios
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -10,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/quic-go/quic-go"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
@@ -75,13 +79,50 @@ func TestVirtualIPKeepsConnectionsThroughOutages(t *testing.T) {
 
 		holder = s.awaitHolder()
 		s.awaitServers(holder)
-		check = s.startBystanders()
+		check = s.startBystanders(s.openHTTP3, s.openHTTP3Upload)
 		holder.Host.Unplug()
 		sleepCtx(t.Context(), 8*time.Second)
 		holder.Host.Replug()
 		check()
 		s.awaitCleanKernels()
 	})
+}
+
+// The successor holds back the stateless resets only for transfers, and only until their node is away.
+func TestVirtualIPResetsHTTP3AfterPowerCut(t *testing.T) {
+	s := newSharedScenario(t)
+	s.setVirtualIP("")
+	s.start()
+	holder := s.awaitHolder()
+	s.awaitServers(holder)
+	s.AwaitHealthy()
+	idle := harness.NewHTTP3Client(t, s.Clients, s.hostPort(443))
+	if _, err := idle.Send(t.Context(), ""); err != nil {
+		t.Fatal(err)
+	}
+	upload := s.openHTTP3Upload()
+	sleepCtx(t.Context(), time.Second) // until the other nodes know it
+
+	cutAt := time.Now()
+	s.cutPower(holder)
+	s.awaitHolder(holder)
+	first := idle.Conn
+	_, _ = idle.Send(t.Context(), "") // it need not repeat the request
+	if err := context.Cause(first.Context()); !isStatelessReset(err) || time.Since(cutAt) > 8*time.Second {
+		t.Errorf("after %v, the idle connection has ended with %v", time.Since(cutAt), err)
+	}
+	var err error
+	for err == nil {
+		err = upload.step()
+	}
+	if !isStatelessReset(err) || time.Since(cutAt) < 8*time.Second {
+		t.Errorf("after %v, the upload has ended with %v", time.Since(cutAt), err)
+	}
+}
+
+func isStatelessReset(err error) bool {
+	_, isReset := errors.AsType[*quic.StatelessResetError](err)
+	return isReset
 }
 
 func TestVirtualIPDistributesThroughOutages(t *testing.T) {

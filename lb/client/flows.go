@@ -9,10 +9,10 @@ import (
 // Flow is a connection or a UDP session, as the network sees it.
 type Flow struct {
 	Local  netip.AddrPort
-	Remote netip.AddrPort // zero for QUIC, whose client may change it
+	Remote netip.AddrPort // a QUIC client may change it
 	Start  time.Time      // zero for a UDP session
 	IsUDP  bool           // also for QUIC
-	// Work identifies the request, tunnel or session of a TCP connection. It changes whenever the connection has been idle.
+	// Work identifies the request, tunnel or session of a connection. It changes whenever the connection has been idle.
 	Work Work
 }
 
@@ -25,13 +25,13 @@ const (
 	FirstWork Work = 1 // the connection has not been idle since it had a response
 )
 
+// flow describes a registered connection. The set's lock must be held.
 func (c *Conn) flow() Flow {
-	f := Flow{Local: c.Local, Start: c.Start, IsUDP: c.IsQUIC()}
-	if !f.IsUDP {
-		f.Remote = c.Remote
-		f.Work = c.work()
+	if c.IsQUIC() {
+		quic := c.set.quicConns[c].controller
+		return Flow{Local: c.Local, Remote: UDPAddrPort(quic.RemoteAddr()), Start: c.Start, IsUDP: true, Work: Work(quic.BusySince())}
 	}
-	return f
+	return Flow{Local: c.Local, Remote: c.Remote, Start: c.Start, Work: c.work()}
 }
 
 func (c *Conn) work() Work {

@@ -17,6 +17,10 @@ type QUICController interface {
 	Shutdown()
 	// IdleTime reports whether the connection has no request, for how long, and whether it has had any.
 	IdleTime() (d time.Duration, hadRequest, idle bool)
+	// BusySince returns the number of the request since which the connection has not been idle, or 0 if it is idle. The first has 1.
+	BusySince() int64
+	// RemoteAddr returns the client's current address.
+	RemoteAddr() net.Addr
 	// UnreadBytes estimates the data that has been received and not yet read.
 	UnreadBytes() int64
 	// CloseIdle closes the connection gracefully, but without a grace period for new requests. It must not block.
@@ -36,6 +40,12 @@ func (c *Conn) InitQUIC(set *ConnSet, socket *listen.Socket) {
 	c.Number = set.numAccepted.Add(1)
 	c.Start = time.Now()
 	c.state.Store(stateQUIC)
+}
+
+// UDPAddrPort converts a *net.UDPAddr.
+func UDPAddrPort(addr net.Addr) netip.AddrPort {
+	ap := addr.(*net.UDPAddr).AddrPort()
+	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
 // SetRemote sets the client's address.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,9 @@ func (c *fakeQUICConn) Wake()      {}
 func (c *fakeQUICConn) Shutdown()  { c.closed = "aborted" }
 func (c *fakeQUICConn) CloseIdle() { c.closed = "gracefully" }
 
-func (c *fakeQUICConn) UnreadBytes() int64 { return c.unread }
+func (c *fakeQUICConn) UnreadBytes() int64   { return c.unread }
+func (c *fakeQUICConn) BusySince() int64     { return 0 }
+func (c *fakeQUICConn) RemoteAddr() net.Addr { return &net.UDPAddr{} }
 
 func (c *fakeQUICConn) IdleTime() (time.Duration, bool, bool) {
 	return time.Since(c.idleSince), true, !c.idleSince.IsZero()

@@ -2,6 +2,7 @@ package http3
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,6 +101,7 @@ type Conn struct {
 	drainState          drainState
 	nextStreamID        quic.StreamID // ID of the next request stream to be accepted
 	activeRequests      int
+	busySince           quic.StreamID // the request that has ended the last idle time
 	idleSince           time.Time
 	usedWindowAllowance int64 // see connWindowAllowance
 }
@@ -142,6 +144,19 @@ func (c *Conn) IdleTime() (d time.Duration, hadRequest, idle bool) {
 	defer c.mu.Unlock()
 	return time.Since(c.idleSince), c.nextStreamID > 0, c.activeRequests == 0
 }
+
+// BusySince returns the number of the request since which the connection has not been idle, or 0 if it is idle. The first has 1.
+func (c *Conn) BusySince() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.activeRequests == 0 {
+		return 0
+	}
+	return int64(c.busySince)/4 + 1
+}
+
+// RemoteAddr returns the client's current address.
+func (c *Conn) RemoteAddr() net.Addr { return c.quic.RemoteAddr() }
 
 // UnreadBytes estimates how much data from the client quic-go is holding, which it does not report: data on streams that
 // are not being read, or that follows a gap.
@@ -264,6 +279,9 @@ func (c *Conn) startRequest(qs *quic.Stream) bool {
 		return false
 	}
 	c.nextStreamID = qs.StreamID() + 4
+	if c.activeRequests == 0 {
+		c.busySince = qs.StreamID()
+	}
 	c.activeRequests++
 	c.mu.Unlock()
 	c.tasks.Add(1)

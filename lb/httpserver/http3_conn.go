@@ -129,7 +129,7 @@ func (m *http3Conn) updateRemoteAfterMigration() {
 		return
 	}
 	m.remote = remote
-	if addr := udpAddrPort(remote); addr != m.info.Remote {
+	if addr := client.UDPAddrPort(remote); addr != m.info.Remote {
 		info := *m.info // copy, because requests in flight still use the old ConnInfo
 		info.SetRemote(addr)
 		m.info = &info

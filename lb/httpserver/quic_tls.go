@@ -5,9 +5,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
-	"net/netip"
 
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -53,8 +53,8 @@ var (
 func (m *http3Conn) configForClient(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.Local = udpAddrPort(hello.Conn.LocalAddr())
-	m.SetRemote(udpAddrPort(hello.Conn.RemoteAddr()))
+	m.Local = client.UDPAddrPort(hello.Conn.LocalAddr())
+	m.SetRemote(client.UDPAddrPort(hello.Conn.RemoteAddr()))
 	if !m.attachCurrentConfig() {
 		return nil, errListenerRemoved
 	}
@@ -115,11 +115,6 @@ func runHandshakeCallback[T any](tasks *task.Supervisor, callback func() (T, err
 		return err
 	})
 	return result, err
-}
-
-func udpAddrPort(addr net.Addr) netip.AddrPort {
-	ap := addr.(*net.UDPAddr).AddrPort()
-	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
 // recordTLSState verifies the client certificate and sets the `$ssl_…` variables, once. With early data this happens

@@ -70,11 +70,12 @@ func (f Flow) IsValidFor(addr netip.Addr) bool {
 	return client.IsGlobalUnicast() && client.BitLen() == addr.BitLen() && client.Zone() == "" && client != addr
 }
 
-// AwaitedConnections are the TCP connections of a silent peer. A node that has one of them itself keeps its packets.
+// AwaitedConnections are the connections of a silent peer. A node that has one of them itself keeps its packets.
 type AwaitedConnections struct {
 	Peer netip.Addr
 	Long []Flow // their packets go to the peer, and cause no reset
 	Idle []Flow // their packets cause a reset, also behind a stateful firewall
+	QUIC []Flow // like Long, if their packets have one of the peer's connection IDs
 }
 
 // ProbeAnswers names the peers that have answered.

@@ -43,7 +43,8 @@ const (
 	setRecent   = "recent"   // the UDP sessions that have had a datagram
 	setPrompted = "prompted" // see netif.Steerer.Prompt
 	setIdle     = "idle"     // see netif.AwaitedConnections
-	mapAwaited  = "awaited"  // the long connections among those, with the priorities of their peers
+	setQUIC     = "quic"     // likewise
+	mapAwaited  = "awaited"  // the long TCP connections among those, with the priorities of their peers
 
 	setLocalClients = "local_clients" // the address; see netif.Steerer.HasLocalClients
 )
@@ -152,6 +153,7 @@ func (r rules) addSteering() {
 	r.AddSet(nft.Set{Name: setRecent, Key: flow, Expires: true, IsDynamic: true, MaxLen: netif.MaxSessions})
 	r.AddSet(nft.Set{Name: setPrompted, Key: flow, Expires: true})
 	r.AddSet(nft.Set{Name: setIdle, Key: flow})
+	r.AddSet(nft.Set{Name: setQUIC, Key: flow})
 	r.AddPriorityMap(mapAwaited, flow)
 	r.AddSet(nft.Set{Name: setLocalClients, Key: r.key, Expires: true, IsDynamic: true, MaxLen: 16})
 	r.AddCounter(receivedCounter)
@@ -433,10 +435,12 @@ func (r rules) addQUIC(chain string, search []netip.Addr) {
 	}
 	forEachID(r.QUICIDs, nft.Accept())
 	for _, p := range r.Peers {
-		if slices.Contains(search, p.Addr) {
-			forEachID(p.QUICIDs, r.ttl.Exceeds(stageFinal), nft.Goto(r.peerChain(p.Addr)))
-			forEachID(p.QUICIDs, nft.Drop())
+		var mayExist nft.Expr
+		if !slices.Contains(search, p.Addr) {
+			mayExist = slices.Concat(r.loadFlow(), nft.IsIn(setQUIC))
 		}
+		forEachID(p.QUICIDs, mayExist, r.ttl.Exceeds(stageFinal), nft.Goto(r.peerChain(p.Addr)))
+		forEachID(p.QUICIDs, mayExist, nft.Drop())
 	}
 }
 

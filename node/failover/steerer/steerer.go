@@ -211,6 +211,9 @@ func (s *Steerer) Await(addr netip.Addr, connections netif.AwaitedConnections) e
 	if err := a.checkFlows(slices.Concat(connections.Long, connections.Idle), netif.TCP, netif.MaxAwaited); err != nil {
 		return err
 	}
+	if err := a.checkFlows(connections.QUIC, netif.QUIC, netif.MaxAwaited); err != nil {
+		return err
+	}
 	a.awaited[connections.Peer] = connections
 	return s.writeFlows(a)
 }

@@ -146,7 +146,7 @@ func (s *Steerer) writeFlows(a *address) error {
 
 // replaceFlows replaces the UDP sessions and the awaited connections.
 func (a *address) replaceFlows(b *nft.Batch) {
-	for _, set := range []string{setSessions, setIdle, mapAwaited} {
+	for _, set := range []string{setSessions, setIdle, setQUIC, mapAwaited} {
 		b.ClearSet(set)
 	}
 	b.AddElements(setSessions, 0, flowKeys(a.sessions)...)
@@ -158,6 +158,7 @@ func (a *address) replaceFlows(b *nft.Batch) {
 		}
 		b.AddPriorities(mapAwaited, peerPriority(a.numbers[peer]), flowKeys(long)...)
 		b.AddElements(setIdle, 0, flowKeys(connections.Idle)...)
+		b.AddElements(setQUIC, 0, flowKeys(connections.QUIC)...)
 	}
 }
 

@@ -168,7 +168,7 @@ func (s *Service) promptShort(a *address, list *connectionList, way *path) {
 		return
 	}
 	way.hasPromptedShort = true
-	if flows := list.flows(flowShort); len(flows) > 0 {
+	if flows := list.flows(netif.TCP, flowShort); len(flows) > 0 {
 		a.addPrompts(flows)
 		s.logf(errorlog.Notice, a, "prompting the clients of %d idle connections of node %s, which is silent", len(flows), list.ownerName)
 	}
@@ -177,7 +177,7 @@ func (s *Service) promptShort(a *address, list *connectionList, way *path) {
 func (s *Service) promptLostList(a *address, id string) {
 	list := a.lists[id]
 	delete(a.lists, id)
-	a.addPrompts(slices.Concat(list.flows(flowLong), list.flows(flowShort)))
+	a.addPrompts(slices.Concat(list.flows(netif.TCP, flowLong), list.flows(netif.TCP, flowShort)))
 	s.logf(errorlog.Notice, a, "prompting the clients of %d connections that node %s has lost", len(list.connections), cmp.Or(list.ownerName, id))
 }
 
@@ -193,8 +193,9 @@ func (s *Service) updateAwaited(a *address, id string, way *path) {
 	}
 	connections := netif.AwaitedConnections{Peer: way.Addr}
 	if list != nil {
-		connections.Long = a.selectOwnFlows(list.flows(flowLong))
-		connections.Idle = a.selectOwnFlows(list.flows(flowShort))
+		connections.Long = a.selectOwnFlows(netif.TCP, list.flows(netif.TCP, flowLong))
+		connections.Idle = a.selectOwnFlows(netif.TCP, list.flows(netif.TCP, flowShort))
+		connections.QUIC = a.selectOwnFlows(netif.QUIC, list.flows(netif.QUIC, flowLong))
 		way.awaitedChanges = list.numChanges
 	}
 	if err := s.steerer.Await(a.addr, connections); err == nil { // otherwise the next update tries again

@@ -16,6 +16,7 @@ const rpcConnections = "connections"
 type flowKey struct {
 	client           [16]byte
 	clientPort, port uint16
+	isQUIC           bool
 }
 
 func keyOf(f netif.Flow) flowKey {
@@ -34,7 +35,7 @@ func (k flowKey) flow() netif.Flow {
 //	1        the length of an IP address: 4 or 16
 //	4 or 16  the address
 //
-// Each change has a byte with a flowState, the client's address and port, and the local port.
+// Each change has a byte with a flowState and quicFlag, the client's address and port, and the local port.
 type listMessage struct {
 	version  byte
 	sequence uint64
@@ -55,6 +56,9 @@ const (
 	flowShort           // it is idle, or has a request that has just begun
 	flowLong            // it has a tunnel, a session or a request that has lasted; since version 2
 )
+
+// quicFlag marks a QUIC connection, since version 2. Its client cannot be prompted, so only long ones are listed.
+const quicFlag = 0x80
 
 const (
 	listVersion = 2
@@ -79,7 +83,11 @@ func (m *listMessage) encode() []byte {
 	}
 	b = append(append(b, byte(addrLen)), m.addr.AsSlice()...)
 	for _, c := range m.changes {
-		b = append(b, byte(min(c.state, m.lastState())))
+		state := byte(min(c.state, m.lastState()))
+		if c.key.isQUIC {
+			state |= quicFlag
+		}
+		b = append(b, state)
 		b = append(b, c.key.client[16-addrLen:]...)
 		b = binary.BigEndian.AppendUint16(b, c.key.clientPort)
 		b = binary.BigEndian.AppendUint16(b, c.key.port)
@@ -122,13 +130,19 @@ func decodeListMessage(b []byte) (m listMessage, err error) {
 		return m, errMalformedList
 	}
 	for change := range slices.Chunk(b[addrLen:], changeLen) {
-		state := flowState(change[0])
-		if state > m.lastState() {
+		state := flowState(change[0] &^ quicFlag)
+		isQUIC := change[0]&quicFlag != 0
+		if state > m.lastState() || (isQUIC && m.version == oldListVersion) {
 			return m, errMalformedList
 		}
 		client, _ := netip.AddrFromSlice(change[1 : 1+addrLen]) // the length is valid
 		ports := change[1+addrLen:]
-		key := flowKey{client: client.As16(), clientPort: binary.BigEndian.Uint16(ports), port: binary.BigEndian.Uint16(ports[2:])}
+		key := flowKey{
+			client:     client.As16(),
+			clientPort: binary.BigEndian.Uint16(ports),
+			port:       binary.BigEndian.Uint16(ports[2:]),
+			isQUIC:     isQUIC,
+		}
 		m.changes = append(m.changes, listChange{key: key, state: state})
 	}
 	return m, nil

@@ -40,10 +40,10 @@ func (l *connectionList) isOlderThan(origin uint64) bool {
 	return l.origin != 0 && origin != 0 && l.origin != origin
 }
 
-// flows returns the connections that are in one state.
-func (l *connectionList) flows(state flowState) (flows []netif.Flow) {
+// flows returns the TCP or QUIC connections that are in one state.
+func (l *connectionList) flows(protocol netif.Protocol, state flowState) (flows []netif.Flow) {
 	for key := range l.connections {
-		if l.connections[key] == state {
+		if l.connections[key] == state && key.isQUIC == (protocol == netif.QUIC) {
 			flows = append(flows, key.flow())
 		}
 	}

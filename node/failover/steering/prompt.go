@@ -41,9 +41,9 @@ func (a *address) addPrompts(connections []netif.Flow) {
 	a.prompts = append(a.prompts, &promptJob{connections: connections, delays: promptDelays(a.isRouted)})
 }
 
-// selectOwnFlows removes the connections that do not lead to one of this node's TCP ports.
-func (a *address) selectOwnFlows(flows []netif.Flow) []netif.Flow {
-	return slices.DeleteFunc(flows, func(f netif.Flow) bool { return !f.IsValidFor(a.addr) || !a.ports.has(netif.TCP, f.Port) })
+// selectOwnFlows removes the connections that do not lead to one of this node's ports.
+func (a *address) selectOwnFlows(protocol netif.Protocol, flows []netif.Flow) []netif.Flow {
+	return slices.DeleteFunc(flows, func(f netif.Flow) bool { return !f.IsValidFor(a.addr) || !a.ports.has(protocol, f.Port) })
 }
 
 // reportLostConnections asks a peer to prompt the clients of connections.
@@ -105,7 +105,7 @@ func (s *Service) sendPrompts(a *address) {
 	}
 	end := min(job.next+s.promptsLeft, len(job.connections))
 	s.promptsLeft -= end - job.next
-	batch := a.selectOwnFlows(slices.Clone(job.connections[job.next:end]))
+	batch := a.selectOwnFlows(netif.TCP, slices.Clone(job.connections[job.next:end]))
 	err := a.err
 	if err == nil {
 		err = s.openSteerer()

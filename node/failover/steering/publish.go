@@ -101,12 +101,14 @@ func (s *Service) publishConnections(ctx context.Context) {
 func (s *Service) listConnections(publishers map[netip.Addr]*listPublisher) {
 	acceptedBefore := time.Now().Add(-minListedAge)
 	for c := range s.balancer.Clients() {
-		if c.IsUDP || c.Start.After(acceptedBefore) {
+		if (c.IsUDP && c.Work == client.NoWork) || c.Start.After(acceptedBefore) {
 			continue
 		}
 		flow := netif.Flow{Client: c.Remote, Port: c.Local.Port()}
 		if p := publishers[c.Local.Addr()]; p != nil && flow.IsValidFor(p.addr) {
-			p.see(keyOf(flow), c.Work)
+			key := keyOf(flow)
+			key.isQUIC = c.IsUDP
+			p.see(key, c.Work)
 		}
 	}
 	hasOldProcesses := s.opts.HasOldProcesses()
@@ -250,7 +252,8 @@ func (p *listPublisher) nextMessage(i int, budgets map[string]int) *listMessage 
 	}
 	for key, c := range p.connections {
 		state := c.state
-		if c.seenInRound != p.round {
+		isOmitted := key.isQUIC && (state != flowLong || r.isOld)
+		if isOmitted || c.seenInRound != p.round {
 			state = flowEnded
 		}
 		if state == c.sent[i] {

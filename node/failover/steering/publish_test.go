@@ -16,6 +16,7 @@ type listPair struct {
 	publisher *listPublisher
 	recipient *address
 	work      client.Work // of all connections
+	isQUIC    bool
 }
 
 func newListPair(t *testing.T, addr string) *listPair {
@@ -32,7 +33,9 @@ func (p *listPair) key(i int) flowKey {
 	client := p.publisher.addr.AsSlice()
 	client[1] = byte(i >> 16)
 	addr, _ := netip.AddrFromSlice(client)
-	return keyOf(netif.Flow{Client: netip.AddrPortFrom(addr, uint16(i)), Port: 443})
+	key := keyOf(netif.Flow{Client: netip.AddrPortFrom(addr, uint16(i)), Port: 443})
+	key.isQUIC = p.isQUIC
+	return key
 }
 
 // round publishes the connections from first to end. It returns the size of the message, which is lost if isLost is set.
@@ -121,10 +124,12 @@ func TestListTrafficIsBounded(t *testing.T) {
 func FuzzListMessage(f *testing.F) {
 	for _, addr := range []string{"10.0.0.200", "2001:db8::1"} {
 		key := keyOf(netif.Flow{Client: netip.AddrPortFrom(netip.MustParseAddr(addr).Next(), 1000), Port: 80})
-		changes := []listChange{{key: key, state: flowLong}, {key: key}}
-		for _, version := range []byte{oldListVersion, listVersion} {
-			f.Add((&listMessage{version: version, sequence: 1, addr: netip.MustParseAddr(addr), changes: changes}).encode())
-		}
+		m := listMessage{version: oldListVersion, sequence: 1, addr: netip.MustParseAddr(addr)}
+		m.changes = []listChange{{key: key, state: flowLong}, {key: key}}
+		f.Add(m.encode())
+		m.version = listVersion
+		m.changes[0].key.isQUIC = true
+		f.Add(m.encode())
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if m, err := decodeListMessage(b); err == nil && !bytes.Equal(m.encode(), b) {
@@ -153,5 +158,27 @@ func TestOnlyLastingWorkIsLong(t *testing.T) {
 		if got := p.recipient.lists["owner"].connections[p.key(0)]; got != step.want {
 			t.Errorf("round %d: the state is %d, want %d", round, got, step.want)
 		}
+	}
+}
+
+func TestListHasOnlyLongQUICConnections(t *testing.T) {
+	t.Parallel()
+	p := newListPair(t, "10.0.0.200")
+	p.isQUIC = true
+	p.work = 5
+	p.round(0, 3, false)
+	p.checkCopy(0, 0)
+	p.round(0, 3, false)
+	p.checkCopy(0, 3)
+	if flows := p.recipient.lists["owner"].flows(netif.TCP, flowLong); len(flows) > 0 {
+		t.Errorf("%v count as TCP", flows)
+	}
+	p.work = 6
+	p.round(0, 3, false)
+	p.checkCopy(0, 0)
+
+	p.publisher.recipients[0] = recipient{id: "successor", isOld: true}
+	if size := p.round(0, 3, false); size != 0 {
+		t.Errorf("a node of 0.3.0 gets %d bytes", size)
 	}
 }
