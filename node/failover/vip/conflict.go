@@ -15,6 +15,8 @@ const (
 	// lossYieldDelay is how long a rival must have been better by its loss before a holder yields. An outage of the servers does not end
 	// at the same moment for all nodes.
 	lossYieldDelay = 3 * time.Second
+	// lossProbeTime is how long a holder may take to find out whether it shares the loss of a rival with a higher rank.
+	lossProbeTime = 3 * time.Second
 	// The others come for the address of a holder that is cut off within takeoverWindow. If they come later, they have been away
 	// themselves, and the holder has rejoinGracePeriod to find them.
 	takeoverWindow    = 3*time.Second + leaseRenewInterval
@@ -188,6 +190,11 @@ func (h *localVIPState) resolveConflict(self vipContender, holder, rival receive
 		grace = upgradeGracePeriod
 	}
 	isOutranked := rival.rank > self.rank && rival.beats(self) && !isRankOutdated
+	mayWinByLoss := rival.loss.Yields && rival.state == netif.Acquiring && !self.loss.IsKnown && self.rank > rankOnlyARPWorks
+	awaitedFor := h.awaitsOwnLoss.Update(isOutranked && mayWinByLoss)
+	if mayWinByLoss && awaitedFor < lossProbeTime {
+		isOutranked = false
+	}
 	var reason string
 	switch {
 	case isOutranked && time.Since(h.acquiredAt) > grace:

@@ -123,6 +123,24 @@ func TestHolderWithLossYieldsToRivalWithout(t *testing.T) {
 	})
 }
 
+// A holder knows its own loss only while a rival signals one, and a rival that has lost the conflict is silent.
+func TestHolderProbesItsServersBeforeYieldingToRivalWithLoss(t *testing.T) {
+	eachSplitPair(t, func(s *simNetwork, holder, standby *drivenManager) {
+		s.withLock(func() {
+			standby.loss = totalLoss
+			standby.connectivity = InMajority
+		})
+		for range 2 {
+			s.withLock(func() { holder.loss = noLoss })
+			s.expect("the holder is better", 10*time.Second, 0, 0)
+			s.withLock(func() { holder.loss = readiness.Loss{} })
+			s.expect("the holder probes again", 2*time.Second, 0, 0)
+		}
+		s.expect("its loss stays unknown", lossProbeTime, gapMoved, 0)
+		s.checkOnly(standby.simHost)
+	})
+}
+
 func TestSharedLossMovesNothing(t *testing.T) {
 	eachSplitPair(t, func(s *simNetwork, holder, standby *drivenManager) {
 		for range 2 {

@@ -104,6 +104,7 @@ type localVIPState struct {
 	lastConflictAt             time.Time           // when the last conflict with another holder of this IP was seen
 	conflictSince              time.Time           // when the current conflict was first seen, or zero
 	worseByLoss                sustained.Condition // a rival can serve what this node has lost
+	awaitsOwnLoss              sustained.Condition // a rival with a loss wins by rank, unless this node turns out not to share it
 	blockerMAC                 string              // of the host that kept this machine from acquiring the address
 	blockedReason              string              // how it did
 	blockedAt                  time.Time           // when it last did
