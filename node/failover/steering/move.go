@@ -20,6 +20,8 @@ const (
 	keepTimeout        = 4 * time.Second
 	verifyTimeout      = 250 * time.Millisecond
 	verifyPollInterval = 5 * time.Millisecond
+	// secondCallTime is how long a move waits for a successor that has refused its call, as one does while it joins the cluster.
+	secondCallTime = serverInterval + verifyTimeout
 )
 
 // Keep implements vip.ConnectionKeeper.
@@ -177,7 +179,12 @@ func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason str
 	case m.kept == nil || s.ctx == nil:
 		return false, "this node has stopped passing on packets"
 	case hasCalled && p.err != nil && !p.hasTimedOut:
-		m.isUnconfirmed = !strings.Contains(p.err.Error(), errNotRunning.Error())
+		isUnconfirmed := !strings.Contains(p.err.Error(), errNotRunning.Error())
+		wouldClose := !(isUnconfirmed && s.knowsStandingOffer(m)) && s.takeCensus(promptInterval)[m.addr] > 0
+		if wouldClose && !isTimeUp && time.Since(m.beganAt) < secondCallTime {
+			return false, ""
+		}
+		m.isUnconfirmed = isUnconfirmed
 		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
 	case hasResponded && m.checkOffer(&theirs) != "":
 		return false, fmt.Sprintf("node %s %s", p.name, m.checkOffer(&theirs))

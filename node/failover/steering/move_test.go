@@ -3,6 +3,7 @@ package steering
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"iter"
 	"net/netip"
 	"os"
@@ -38,7 +39,9 @@ type moveSite struct {
 
 	successorDelay time.Duration // until the successor has its plan and responds
 	probeDuration  time.Duration // as on a busy holder
+	refusesFor     time.Duration // the successor has not joined the cluster until then
 	isPathBroken   bool
+	clients        []lb.Client
 
 	began    time.Time
 	owner    *readiness.Owner
@@ -61,6 +64,9 @@ func (m *moveSite) Members() []gossip.Member {
 }
 
 func (m *moveSite) Call(ctx context.Context, _, _ string, _ []byte) ([]byte, error) {
+	if time.Since(m.began) < m.refusesFor {
+		return nil, errors.New("refused")
+	}
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -70,7 +76,7 @@ func (m *moveSite) Call(ctx context.Context, _, _ string, _ []byte) ([]byte, err
 	return json.Marshal(nodeOffers{Offers: []offer{{Addr: netip.MustParseAddr(movedIP), NodeAddr: netip.MustParseAddr(successorIP)}}})
 }
 
-func (m *moveSite) Clients() iter.Seq[lb.Client]                          { return slices.Values([]lb.Client{}) }
+func (m *moveSite) Clients() iter.Seq[lb.Client]                          { return slices.Values(m.clients) }
 func (m *moveSite) CloseClients(func(lb.Client) bool)                     {}
 func (m *moveSite) EachListenerOf(netip.Addr, func(*os.File) error) error { return nil }
 func (m *moveSite) RecordHandshakes([]netip.Addr)                         {}
@@ -136,6 +142,7 @@ func (m *moveSite) startHolder(ctx context.Context) *Service {
 
 func TestMoveWaitsForBusyNodes(t *testing.T) {
 	t.Parallel()
+	clients := []lb.Client{{Local: netip.MustParseAddrPort(movedIP + ":80")}}
 	cases := map[string]*struct {
 		site        moveSite
 		hasOffered  bool // the successor has, before the move
@@ -156,6 +163,17 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 			site:       moveSite{successorDelay: time.Hour},
 			hasOffered: true,
 			within:     4100 * time.Millisecond,
+		},
+		"joining successor": {site: moveSite{refusesFor: 300 * time.Millisecond, clients: clients}, within: 600 * time.Millisecond},
+		"refusing successor": {
+			site:   moveSite{refusesFor: time.Hour, clients: clients},
+			reason: "node successor does not respond",
+			within: 800 * time.Millisecond,
+		},
+		"refusing successor and no clients": {
+			site:   moveSite{refusesFor: time.Hour},
+			reason: "node successor does not respond",
+			within: 50 * time.Millisecond,
 		},
 		"another failure": {
 			site:        moveSite{successorDelay: time.Hour},
