@@ -81,6 +81,7 @@ func (s *Service) nodeOf(m *gossip.Member, has capability.Set) placement.Node {
 		Unreachable:    !m.Alive && !m.Restarting,
 		Ready:          reason == "",
 		NotReadyReason: reason,
+		IsLeaving:      m.Draining || m.Restarting,
 		IsFlapping:     reason == capability.Flapping.Reason(),
 		Capabilities:   has,
 		Faults:         capability.Faults(m.Faults),

@@ -172,3 +172,14 @@ func compareByHash(a netip.Addr, x, y string) int {
 	}
 	return bytes.Compare(rank(x), rank(y))
 }
+
+// LastResort returns another node that would take an address if it were left alone, although it may not be ready now; or "".
+func LastResort(addr netip.Addr, nodes []Node) string {
+	for _, n := range nodes {
+		_, canHold := n.Claim(addr)
+		if staysUp := n.Alive && !n.IsLeaving; canHold && staysUp && !n.IsSelf {
+			return n.ID
+		}
+	}
+	return ""
+}

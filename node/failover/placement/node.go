@@ -18,6 +18,7 @@ type Node struct {
 	Unreachable    bool   // the node is not alive, and has not announced its shutdown
 	Ready          bool   // the node accepts clients, and the cluster accepts it
 	NotReadyReason string // why Ready is false, as a phrase that follows its name
+	IsLeaving      bool   // it drains or shuts down
 	IsFlapping     bool   // it has recovered, and becomes ready at once if no other node is
 
 	Capabilities  capability.Set

@@ -169,7 +169,7 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 	}
 	_, others := s.failover.Nodes()
 	for range numRecipients {
-		next := cmp.Or(placement.AssignVIPs(others)[addr], lastResortOf(addr, others))
+		next := cmp.Or(placement.AssignVIPs(others)[addr], placement.LastResort(addr, others))
 		if next == "" {
 			break
 		}
@@ -177,16 +177,6 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 		others = slices.DeleteFunc(others, func(n placement.Node) bool { return n.ID == next })
 	}
 	return ids
-}
-
-// lastResortOf returns a node that is not ready, but would take an address if it were left alone; or "".
-func lastResortOf(addr netip.Addr, nodes []placement.Node) string {
-	for _, n := range nodes {
-		if _, canHold := n.Claim(addr); canHold && n.Alive {
-			return n.ID
-		}
-	}
-	return ""
 }
 
 // setRecipients replaces the recipients that are not in ids. Their copies expire.

@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -54,7 +55,7 @@ func (a *Agent) keepConnections(view *ClusterView, plan assignment, isReleased f
 			continue
 		}
 		ip.keepsConnections = false
-		if successor := plan.owners[ip.Addr()]; successor != "" {
+		if successor := cmp.Or(plan.owners[ip.Addr()], placement.LastResort(ip.Addr(), view.Nodes)); successor != "" {
 			successors[ip.Addr()] = successor
 		}
 	}
