@@ -215,7 +215,8 @@ func (p *promises) faultAdded(f *fault) {
 	default:
 		p.noteChange()
 	}
-	if !p.r.allHave(store) { // the fault shows only at a write, so clients may come to these nodes at any time
+	// Clients may come to these nodes at any time if an address has yet to move back, or if a fault shows only at a write.
+	if time.Since(p.repairedAt) <= p.healingLimit() || !p.r.allHave(store) {
 		for _, n := range filter(p.r.running(), func(n *node) bool { return !p.r.has(n, accept) }) {
 			n.unaware = true
 		}
