@@ -26,6 +26,9 @@ const (
 	// offerLifetime is how long offers count without an exchange, unless a path to their node works.
 	offerLifetime   = 3 * time.Second
 	withdrawTimeout = 200 * time.Millisecond
+	// A holder repeats a refused offer at joinInterval during joinPeriod. Until a peer has it, that peer would reset the holder's connections.
+	joinInterval = 100 * time.Millisecond
+	joinPeriod   = 5 * time.Second
 )
 
 var errNotRunning = errors.New("the node is starting or stopping")
@@ -58,6 +61,7 @@ type peer struct {
 	sentVersion uint64    // of the offers in that call
 	err         error     // of that call
 	hasTimedOut bool      // that call
+	failedAt    time.Time // when the first of the calls began that have failed in a row
 }
 
 // offerFor returns the zero offer if there is none.
@@ -70,6 +74,12 @@ func (p *peer) offerFor(addr netip.Addr) offer {
 
 // isResponsive reports whether the peer's offers are up to date.
 func (p *peer) isResponsive() bool { return p.isAlive && p.err == nil }
+
+// mayBeJoining reports whether the peer has just begun to refuse calls, as it does until each of the two nodes knows that the other has joined.
+func (p *peer) mayBeJoining() bool {
+	isRefusing := p.isAlive && p.err != nil && !p.hasTimedOut
+	return isRefusing && time.Since(p.failedAt) < joinPeriod
+}
 
 // offerOf returns the offer of a peer. A holder counts as active when it may be losing the address, because it may be
 // unable to say so.
@@ -182,6 +192,8 @@ func (s *Service) callPeers(members []gossip.Member) {
 		}
 		var interval time.Duration
 		switch {
+		case isOffering && p.mayBeJoining():
+			interval = joinInterval
 		case isActive || s.isPeerActive(m.ID):
 			interval = p.callInterval()
 		case isOffering && p.err != nil:
@@ -195,6 +207,15 @@ func (s *Service) callPeers(members []gossip.Member) {
 			s.call(m.ID, p, m.Boot)
 		}
 	}
+}
+
+func (s *Service) hasJoiningPeer() bool {
+	for _, p := range s.peers {
+		if p.mayBeJoining() {
+			return true
+		}
+	}
+	return false
 }
 
 func (p *peer) callInterval() time.Duration {
@@ -224,6 +245,9 @@ func (s *Service) call(id string, p *peer, boot uint64) {
 		p.attemptedAt = began
 		p.calledBoot = boot
 		p.sentVersion = own.Version
+		if err != nil && p.err == nil {
+			p.failedAt = began
+		}
 		p.err = err
 		p.hasTimedOut = hasTimedOut
 		if err == nil {

@@ -215,3 +215,19 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 		})
 	}
 }
+
+// A peer refuses the calls of a node until it has learned that the node has joined. The holder may stall right after that.
+func TestHolderOffersAsSoonAsClusterHasFormed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		site := &moveSite{refusesFor: 1100 * time.Millisecond}
+		s := site.newService()
+		s.wake = make(chan struct{}, 1)
+		s.SetHolding(vip.Holding{Held: []netip.Addr{s.addresses[0].addr}})
+		go s.run(t.Context())
+		time.Sleep(site.refusesFor + 150*time.Millisecond)
+		if !site.hasPlan.Load() {
+			t.Error("the successor has no offer 150ms after it has begun to accept calls")
+		}
+	})
+}

@@ -246,6 +246,8 @@ func (s *Service) pause() (pause time.Duration) {
 		switch {
 		case len(a.prompts) > 0 || a.kept.isYoung():
 			return promptInterval
+		case a.isOffering() && s.hasJoiningPeer():
+			return joinInterval
 		case a.distributes || a.isInKernel || a.isActive() || len(a.paths) > 0 || len(a.lists) > 0:
 			pause = updateInterval
 		case time.Since(a.offeringAt) < 2*standingInterval && pause == 0:
