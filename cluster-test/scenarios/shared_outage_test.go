@@ -269,11 +269,13 @@ func TestVirtualIPResetsNothingAfterRulesHaveExpired(t *testing.T) {
 
 // With br_netfilter, the rules of each node also see the frames that the switch floods to the others.
 func TestVirtualIPIgnoresFloodedFrames(t *testing.T) {
+	const filterBridges = "/proc/sys/net/bridge/bridge-nf-call-iptables"
+	program.RequireKernelModule(t, "br_netfilter", filterBridges)
 	s := newSharedScenario(t)
 	s.setVirtualIP("distribute")
 	for i, n := range s.Nodes {
-		if n.Host.InNamespace(func() error { return os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("1"), 0) }) != nil {
-			t.Skip("the kernel lacks br_netfilter")
+		if err := n.Host.InNamespace(func() error { return os.WriteFile(filterBridges, []byte("1"), 0) }); err != nil {
+			t.Fatal(err)
 		}
 		n.Host.IP("addr flush dev eth0", "link set eth0 down", "link set eth0 name port0", "link add eth0 type bridge",
 			"link set port0 master eth0 up", "link set eth0 up", fmt.Sprintf("addr add 10.77.1.%d/24 dev eth0", i+1),

@@ -99,6 +99,14 @@ func SkipIfDenied(t testing.TB, privilege string, err error) {
 	}
 }
 
+// RequireKernelModule skips the test unless the kernel has a module, as shown by one of its files in /proc or /sys.
+func RequireKernelModule(t testing.TB, name, file string) {
+	t.Helper()
+	if _, err := os.Stat(file); err != nil {
+		t.Skipf("the kernel has not loaded %s: %v", name, err)
+	}
+}
+
 // SkipUnlessMeasuring skips a long test unless WEIR_MEASURE is 1, as set by `make measure`.
 func SkipUnlessMeasuring(t testing.TB) {
 	t.Helper()
