@@ -135,7 +135,8 @@ func (s *Service) updateRole(a *address, f *facts) {
 
 func (s *Service) updateShare(a *address, f *facts) {
 	if !s.canServe(a, f) {
-		if a.serves && !a.isHeld && a.kept == nil {
+		mayHaveClients := !a.joinedAt.IsZero() && a.hasHadClients // also before it serves, because joining ends the keeping
+		if mayHaveClients && !a.isHeld && a.kept == nil {
 			s.beginKeeping(a, f)
 			a.kept.IsUnplanned = a.fault.excludes()
 		}
