@@ -24,8 +24,6 @@ const (
 	resetTime = 15 * time.Second
 	// listTime is how long a node may take to tell the others of a new connection.
 	listTime = time.Second
-	// listRecipients is how many nodes it tells.
-	listRecipients = 2
 
 	maxConnections = 40
 )
@@ -230,10 +228,6 @@ func (r *run) connectionsMeetFault(f *fault) {
 		cannotWork.when(f.name == "clients" && r.settings.is("networks", "1")),
 	))
 	excuseConnections(filter(affected, (*connection).isNew), notListed)
-	isOffline := func(n *node) bool { return !n.isUp() || !r.has(n, reachClients) }
-	if offline := filter(r.nodes, isOffline); len(offline) > listRecipients && len(offline) < len(r.nodes) {
-		excuseConnections(affected, "the nodes that are next in line may have failed too")
-	}
 }
 
 // updatePaths notes which nodes have no path: they do not reach the clients, or no node that can hold the address.

@@ -238,14 +238,79 @@ func TestFirstConnectionSurvivesLossOfClusterNetwork(t *testing.T) {
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		holder := startVIPSite(c, "")
 		upload := startVIPUpload(c)
-		for _, other := range c.Others(holder) {
-			for _, protocol := range []string{"tcp", "udp"} {
-				holder.Inject(simhost.Fault{Calls: simhost.Traffic, Peer: other.Machine, Protocol: protocol, Hang: true})
-			}
-		}
+		cutClusterMessages(c, holder)
 		awaitVIPMove(c, holder)
 		checkAllComplete([]*longRequest{upload}, 20*time.Second)
 	})
+}
+
+// cutClusterMessages lets only ARP and passed packets through between a node and the others.
+func cutClusterMessages(c *nodetest.Cluster, n *nodetest.Node) {
+	for _, other := range c.Others(n) {
+		for _, protocol := range []string{"tcp", "udp"} {
+			n.Inject(simhost.Fault{Calls: simhost.Traffic, Peer: other.Machine, Protocol: protocol, Hang: true})
+		}
+	}
+}
+
+func TestOutageDuringPartitionCutsNothing(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		cutClusterMessages(c, startVIPSite(c, ""))
+		time.Sleep(40 * time.Second)
+		holder := c.Holder(nodetest.VirtualIP)
+		uploads := startVIPUploads(c)
+		replug := holder.Unplug()
+		time.Sleep(8 * time.Second)
+		if c.Holder(nodetest.VirtualIP) == holder {
+			c.T.Error("the address has not moved")
+		}
+		replug()
+		checkAllComplete(uploads, 8*time.Second)
+	})
+}
+
+func TestOutageOfFormerHolderDuringPartitionCutsNothing(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		preferred := startVIPSite(c, "prefer=n1")
+		former := drainHolder(c)
+		uploads := startVIPUploads(c)
+		preferred.MustRun("node", "up")
+		awaitVIPMove(c, former)
+		cutClusterMessages(c, former)
+		time.Sleep(40 * time.Second) // the holder's copy of the list expires
+		replug := former.Unplug()
+		time.Sleep(8 * time.Second)
+		replug()
+		checkAllComplete(uploads, 8*time.Second)
+	})
+}
+
+// The failback delay of the preferred node ends while the holder is silent. Until then, two other nodes were next in line.
+func TestNodeThatWasNotNextInLineAwaitsHolder(t *testing.T) {
+	t.Parallel()
+	for _, parameters := range []string{"prefer=n1", "prefer=n1 distribute"} {
+		t.Run(parameters, func(t *testing.T) {
+			t.Parallel()
+			nodetest.Run(t, 5, func(c *nodetest.Cluster) {
+				preferred := startVIPSite(c, parameters)
+				repair := silence(preferred)
+				time.Sleep(8 * time.Second)
+				uploads := startVIPUploads(c)
+				repair()
+				time.Sleep(4500 * time.Millisecond)
+				holder := c.Holder(nodetest.VirtualIP)
+				repair = silence(holder)
+				time.Sleep(8 * time.Second)
+				if holder == preferred || c.Holder(nodetest.VirtualIP) != preferred {
+					c.T.Errorf("the address has moved from %s to %s", holder, c.Holder(nodetest.VirtualIP))
+				}
+				repair()
+				checkAllComplete(uploads, 8*time.Second)
+			})
+		})
+	}
 }
 
 func TestNodeThatIsNotReadyAwaitsHolder(t *testing.T) {

@@ -74,6 +74,23 @@ func (s *Service) awaitsStalledPeer(a *address) bool {
 	return false
 }
 
+// awaitsUnlistedPeer reports whether this node has the address, and a peer has just fallen silent that has outlasted its last list. That
+// happens in a partition, or if other nodes were next in line. The long connections are then unknown, so all wait.
+func (s *Service) awaitsUnlistedPeer(a *address) bool {
+	if !a.isAssigned {
+		return false
+	}
+	isTakingOver := !a.isHeld || time.Since(a.acquiredAt) < awayLimit // the former holder has returned no probes while it had the address
+	for id, way := range a.paths {
+		isRecent := !way.works() && (isTakingOver || way.Misses < missesUntilAway)
+		isOutdated := way.signAt.Sub(s.peer(id).listedAt[a.addr]) > 2*publishInterval
+		if isRecent && isOutdated && s.awaits(a, id) {
+			return true
+		}
+	}
+	return false
+}
+
 // looksFor reports whether this node must find out if a peer is away.
 func (s *Service) looksFor(a *address, id string, way *path) bool {
 	isConcerned := a.isAssigned || a.serves || a.lists[id] != nil

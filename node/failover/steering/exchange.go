@@ -50,6 +50,8 @@ type peer struct {
 	offers  nodeOffers
 	heardAt time.Time
 
+	listedAt map[netip.Addr]time.Time // when its list of connections has last arrived, even an empty one
+
 	isKnocking      bool // see Service.knock
 	knockedAt       time.Time
 	answeredKnockAt time.Time
@@ -110,7 +112,7 @@ func (s *Service) isPeerActive(id string) bool {
 
 func (s *Service) peer(id string) *peer {
 	if s.peers[id] == nil {
-		s.peers[id] = &peer{name: id}
+		s.peers[id] = &peer{name: id, listedAt: map[netip.Addr]time.Time{}}
 	}
 	return s.peers[id]
 }

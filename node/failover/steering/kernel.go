@@ -151,7 +151,7 @@ func (s *Service) applyPlan(a *address) error {
 		plan.Lease = netif.MaxSteeringLease
 	}
 	plan.GetsClients = a.getsClients()
-	plan.DropsUnknown = s.awaitsStalledPeer(a)
+	plan.DropsUnknown = s.awaitsStalledPeer(a) || s.awaitsUnlistedPeer(a)
 	plan.OnLoopback = !a.isRouted && (a.kept != nil || (a.isActive() && !a.isHeld))
 	plan.IsHidden = plan.OnLoopback && !a.isHeld // until then, ARP replies keep the successor from acquiring the address
 	isDue := !reflect.DeepEqual(plan, a.plan) || time.Since(a.appliedAt) >= renewInterval

@@ -74,11 +74,14 @@ func (s *Service) handleConnections(ctx context.Context, body []byte) ([]byte, e
 	if old := a.lists[id]; old != nil && old.isOlderThan(m.origin) && a.getsClients() {
 		s.promptLostList(a, id)
 	}
-	if len(a.lists) == 0 {
-		a.lists = map[string]*connectionList{}
+	if len(a.lists) == 0 && len(m.changes) > 0 {
 		s.wakeLoop()
 	}
-	return nil, a.updateList(id, m)
+	if err := a.updateList(id, m); err != nil {
+		return nil, err
+	}
+	s.peer(id).listedAt[a.addr] = time.Now()
+	return nil, nil
 }
 
 func (a *address) updateList(ownerID string, m *listMessage) error {
@@ -99,6 +102,9 @@ func (a *address) updateList(ownerID string, m *listMessage) error {
 		case len(list.connections) < maxListedConnections+maxChangesPerInterval: // the ended ones may follow later
 			list.connections[c.key] = c.state
 		}
+	}
+	if a.lists == nil {
+		a.lists = map[string]*connectionList{}
 	}
 	a.lists[ownerID] = list
 	if len(list.connections) == 0 {

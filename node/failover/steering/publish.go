@@ -17,7 +17,7 @@ import (
 )
 
 // A node looks at its connections at an interval, so that a request pays nothing. It sends the changes to the nodes that would get the
-// address after its crash. A message without changes shows that the node still has the connections.
+// address after its crash. A message without changes shows that the copy is current, also if the list is empty.
 
 const (
 	publishInterval = 500 * time.Millisecond
@@ -83,9 +83,6 @@ func (s *Service) publishConnections(ctx context.Context) {
 		s.listConnections(publishers)
 		budgets := map[string]int{}
 		for addr, p := range publishers {
-			if len(p.connections) == 0 {
-				continue
-			}
 			p.setRecipients(s.recipientsOf(addr, served[addr]))
 			for i := range p.recipients {
 				if message := p.nextMessage(i, budgets); message != nil {
@@ -263,7 +260,8 @@ func (p *listPublisher) nextMessage(i int, budgets map[string]int) *listMessage 
 		p.connections[key] = c
 		m.changes = append(m.changes, listChange{key: key, state: state})
 	}
-	if r.length == 0 && len(m.changes) == 0 {
+	isEmpty := r.length == 0 && len(m.changes) == 0
+	if isEmpty && (r.isOld || budgets[r.id] == maxChangesPerInterval) { // it would not need the message, or be misled by it
 		return nil
 	}
 	r.sequence++

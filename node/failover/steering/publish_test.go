@@ -96,7 +96,7 @@ func TestCopyOfListRecoversFromLosses(t *testing.T) {
 
 	p.round(0, 0, false)
 	p.checkCopy(0, 0)
-	if size := p.round(0, 0, false); size != 0 || len(p.publisher.connections) != 0 {
+	if size := p.round(0, 0, false); size == 0 || size > 32 || len(p.publisher.connections) != 0 {
 		t.Errorf("without connections, the node sends %d bytes and remembers %d", size, len(p.publisher.connections))
 	}
 	p.round(40, 41, false)
