@@ -23,6 +23,12 @@ func (r *run) prepareDroppedRequest([]string) *plan {
 	return planOf(func() {
 		inParallel(r.running(), func(_ int, n *node) { get(r.newUser(habit{}).User, n.Addr.String(), "/drop") })
 		r.noteBlip(r.pool.all)
+		for _, n := range r.running() {
+			if n.hasDropped && !keepsSessions(r.settings) {
+				r.promises.mayFindServersDead(n)
+			}
+			n.hasDropped = true
+		}
 		r.checkClients()
 	})
 }

@@ -319,6 +319,9 @@ func (r *run) flap() {
 		case f.mode != "flapping":
 		case f.repairs != nil && age >= flapDownTime:
 			f.suspend()
+			if r.entry == "dns" { // the node answers queries before it knows who has failed meanwhile
+				r.promises.allowFailover()
+			}
 			r.logf("  flap: up on %v", f.nodes)
 		case f.repairs == nil && age >= flapUpTime:
 			r.inject(f)

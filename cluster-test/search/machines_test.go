@@ -30,7 +30,8 @@ type node struct {
 	isBehind   bool // the servers or keys have changed, and it need not know that yet
 	mayBeStale bool // it is behind, and need not be catching up
 
-	untried []*backend // it may have found them dead, and have sent them no request since
+	untried    []*backend // it may have found them dead, and have sent them no request since
+	hasDropped bool       // the servers have dropped its last request
 }
 
 func (n *node) isUp() bool { return !n.stopped && n.IsRunning() }

@@ -150,7 +150,7 @@ func (p *promises) userLogsIn(v *visit) {
 func (p *promises) noteUnsharedUse(v *visit) {
 	switch {
 	case time.Since(p.cutOffAt) > spreadTime && !slices.ContainsFunc(p.r.running(), p.cannotJoin):
-	case len(v.nodes) == 1 && v.nodes[0].isUp():
+	case len(v.nodes) == 1 && v.nodes[0].isUp() && !v.wasDelayed:
 		v.user.onlyNode = v.nodes[0]
 	default:
 		v.user.mayMove = cmp.Or(v.user.mayMove, cutOff)
@@ -207,6 +207,7 @@ func (p *promises) excuseStalledUsers() {
 // serversResponded notes the servers that have worked in a round of requests.
 func (p *promises) serversResponded(visits []*visit) {
 	for _, v := range filter(visits, func(v *visit) bool { return len(v.nodes) == 1 && !p.avoidsServers(v.nodes[0]) }) {
+		v.nodes[0].hasDropped = false
 		v.nodes[0].untried = without(v.nodes[0].untried, []*backend{p.r.backendNamed(v.server())})
 	}
 }

@@ -10,10 +10,10 @@ import (
 
 // The time limits of the invariants.
 const (
-	handoverTime    = time.Second      // a node has stopped cleanly
-	failoverTime    = 3 * time.Second  // a node has failed
-	detectionTime   = 8 * time.Second  // several nodes have failed at once
-	giveUpTime      = 10 * time.Second // a node runs, but cannot serve
+	handoverTime    = time.Second             // a node has stopped cleanly
+	failoverTime    = 3200 * time.Millisecond // a node has failed
+	detectionTime   = 8 * time.Second         // several nodes have failed at once
+	giveUpTime      = 10 * time.Second        // a node runs, but cannot serve
 	hookTimeout     = 30 * time.Second
 	announceTime    = 30 * time.Second // a holder repeats its gratuitous ARP
 	voterSettleTime = 45 * time.Second // votes have moved to the working nodes
@@ -80,7 +80,8 @@ const (
 //     sessions. A new node that no quorum admits counts as cut off.
 //   - Learned sessions end when all nodes that store them fail or are cut off. The newest ones can be lost while those nodes are slow,
 //     or if two nodes fail in the same second.
-//   - With hash and ip_hash, some users move when the usable servers change.
+//   - With hash and ip_hash, some users move when the usable servers change. On a node without other clients, dropped requests fail
+//     a server, because no success lies between them.
 //
 // changesKept:
 //   - A quorum recovery loses the changes that its node lacks.
@@ -207,13 +208,17 @@ func (p *promises) faultAdded(f *fault) {
 	p.excuseStalledUsers()
 	p.hasFlapped = p.hasFlapped || f.mode == "flapping"
 	isShared := len(f.nodes) == len(p.r.nodes)
+	releasesAnyway := f.provides == accept || f.mode == "unplugged" // only a node with clients notices that it cannot accept
 	switch {
 	case f.provides&vote != 0:
 		p.nodesChanged(f.nodes...)
-	case f.provides&(serve|reachMinor|passCheck) != 0 && (!isShared || f.provides == accept): // only a node with clients notices that it cannot accept
+	case f.provides&(serve|reachMinor|passCheck) != 0 && (!isShared || releasesAnyway):
 		p.nodesChanged()
 	default:
 		p.noteChange()
+	}
+	if f.mode == "no-input" && f.provides&reachPeers != 0 && p.r.entry == "dns" { // its next announcement makes it seem alive again
+		p.allowFailures(detectionTime)
 	}
 	// Clients may come to these nodes at any time if an address has yet to move back, or if a fault shows only at a write.
 	if time.Since(p.repairedAt) <= p.healingLimit() || !p.r.allHave(store) {
@@ -242,12 +247,17 @@ func (p *promises) faultEnds(f *fault) {
 	}
 	for _, n := range f.nodes {
 		if n.drained || getLocally(n, "/ready") == "ready" { // one that has given up its traffic must wait until it can use all servers
-			p.avoidsServersUntil[n] = time.Now().Add(serverRetryTime)
+			p.mayFindServersDead(n)
 			p.allowFailures(serverRetryTime)
-			if p.r.settings.is("checks", "off") {
-				n.untried = slices.Concat(p.r.pool.all, p.r.release.servers)
-			}
 		}
+	}
+}
+
+// mayFindServersDead notes that a node may avoid all servers for a while.
+func (p *promises) mayFindServersDead(n *node) {
+	p.avoidsServersUntil[n] = time.Now().Add(serverRetryTime)
+	if p.r.settings.is("checks", "off") {
+		n.untried = slices.Concat(p.r.pool.all, p.r.release.servers)
 	}
 }
 

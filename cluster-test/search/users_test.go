@@ -85,6 +85,8 @@ type visit struct {
 	nodes    []*node // that served the entrance during the request
 	sentAt   time.Time
 	response string
+
+	wasDelayed bool // so a node that had the entrance only in between may have served it
 }
 
 // The paths of visits.
@@ -149,6 +151,7 @@ func (r *run) send(visits []*visit) {
 				v.response = get(v.user.User, v.entrance, v.path)
 			}
 		}
+		v.wasDelayed = time.Since(v.sentAt) >= time.Second/2
 		v.nodes = append(v.nodes, without(r.serversAt(v.entrance), v.nodes)...)
 	})
 }
