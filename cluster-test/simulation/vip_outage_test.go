@@ -163,6 +163,23 @@ func TestPowerLossResetsWaitingClients(t *testing.T) {
 	}
 }
 
+func TestNodeThatWasDrainedResetsWaitingClients(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		drained := startVIPSite(c, "")
+		holder := drainHolder(c)
+		waiting := startVIPWait(c)
+		time.Sleep(1500 * time.Millisecond)
+		holder.Unplug()
+		go holder.Kill()
+		time.Sleep(5 * time.Second)
+		drained.MustRun("node", "up")
+		if !waiting.endsWithin(10 * time.Second) {
+			c.T.Error("15s after the power cut, the client has got no reset")
+		}
+	})
+}
+
 // The kernel cannot tell the clients, because the node has no link when its process ends.
 func TestEndedProcessIsNotAwaited(t *testing.T) {
 	t.Parallel()
@@ -265,6 +282,25 @@ func TestOutageDuringPartitionCutsNothing(t *testing.T) {
 		if c.Holder(nodetest.VirtualIP) == holder {
 			c.T.Error("the address has not moved")
 		}
+		replug()
+		checkAllComplete(uploads, 8*time.Second)
+	})
+}
+
+func TestOutageOfNodeWithShareDuringPartitionCutsNothing(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 4, func(c *nodetest.Cluster) {
+		victim := c.Others(startVIPSite(c, "distribute"))[0]
+		var uploads []*longRequest
+		for len(uploads) < 8 { // they are too young for its last list
+			if upload := startVIPUpload(c); upload.node == victim {
+				uploads = append(uploads, upload)
+			}
+		}
+		cutClusterMessages(c, victim)
+		time.Sleep(5 * time.Second)
+		replug := victim.Unplug()
+		time.Sleep(8 * time.Second)
 		replug()
 		checkAllComplete(uploads, 8*time.Second)
 	})

@@ -74,19 +74,26 @@ func (s *Service) awaitsStalledPeer(a *address) bool {
 	return false
 }
 
-// awaitsUnlistedPeer reports whether this node has the address, and a peer has just fallen silent that has outlasted its last list. That
-// happens in a partition, or if other nodes were next in line. The long connections are then unknown, so all wait.
+// awaitsUnlistedPeer reports whether a peer has just fallen silent whose long connections are unknown, so that all of them must wait.
 func (s *Service) awaitsUnlistedPeer(a *address) bool {
-	if !a.isAssigned {
-		return false
-	}
-	isTakingOver := !a.isHeld || time.Since(a.acquiredAt) < awayLimit // the former holder has returned no probes while it had the address
+	// The former holder has returned no probes while it had the address.
+	isTakingOver := a.isAssigned && (!a.isHeld || time.Since(a.acquiredAt) < awayLimit)
 	for id, way := range a.paths {
 		isRecent := !way.works() && (isTakingOver || way.Misses < missesUntilAway)
-		isOutdated := way.signAt.Sub(s.peer(id).listedAt[a.addr]) > 2*publishInterval
-		if isRecent && isOutdated && s.awaits(a, id) {
+		if isRecent && a.lacksList(s.peer(id), way) && s.awaits(a, id) {
 			return true
 		}
+	}
+	return false
+}
+
+// lacksList reports whether a peer has outlasted the holder's copy of its list, as in a partition, or if other nodes were next in line.
+func (a *address) lacksList(p *peer, way *path) bool {
+	switch {
+	case a.isAssigned:
+		return way.signAt.Sub(p.listedAt[a.addr]) > 2*publishInterval
+	case a.serves: // it resets the unknown connections of its share, and can judge the holder's copy only by its own exchanges
+		return way.signAt.Sub(p.heardAt) > 2*serverInterval
 	}
 	return false
 }

@@ -166,7 +166,7 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 	}
 	_, others := s.failover.Nodes()
 	for range numRecipients {
-		next := cmp.Or(placement.AssignVIPs(others)[addr], placement.LastResort(addr, others))
+		next := cmp.Or(placement.AssignVIPs(others)[addr], placement.LastResort(addr, others), drainedNode(addr, others))
 		if next == "" {
 			break
 		}
@@ -174,6 +174,16 @@ func (s *Service) recipientsOf(addr netip.Addr, served *servedAddr) (ids []strin
 		others = slices.DeleteFunc(others, func(n placement.Node) bool { return n.ID == next })
 	}
 	return ids
+}
+
+// drainedNode returns a node that could take an address once an operator has returned it to service, or "".
+func drainedNode(addr netip.Addr, nodes []placement.Node) string {
+	for _, n := range nodes {
+		if _, canHold := n.Claim(addr); canHold && n.Alive {
+			return n.ID
+		}
+	}
+	return ""
 }
 
 // setRecipients replaces the recipients that are not in ids. Their copies expire.
