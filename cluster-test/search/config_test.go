@@ -12,6 +12,9 @@ import (
 
 const initialVersion = "initial"
 
+// watchTime is how long a rollout may watch one node.
+const watchTime = 10 * time.Second
+
 func hasSharedConfig(s settings) bool { return s.is("config", "shared") }
 
 func configOperations() map[string]operation {
@@ -55,6 +58,14 @@ func (r *run) disturbActivation() {
 	if last := writes[len(writes)-1]; len(writes) > 1 && (last.endedAt.IsZero() || time.Since(last.endedAt) < time.Second) {
 		last.mayBeUndone = "a fault has struck during the activation of a version"
 	}
+}
+
+// agreementLimit returns how long after a repair the nodes may differ. A rollout of unknown outcome may resume then, one node at a time.
+func (r *run) agreementLimit() time.Duration {
+	if hasSharedConfig(r.settings) && slices.ContainsFunc(r.versionRegister().writes, func(w *write) bool { return w.outcome == unknown }) {
+		return reportTime + time.Duration(len(r.nodes))*watchTime
+	}
+	return reportTime
 }
 
 // applyConfig applies a version at once or with a watch. A broken one fails only /check, so that the other checks still apply.

@@ -162,7 +162,7 @@ func (r *run) checkStatusDuringOutage(failure error) {
 func (r *run) checkRepaired() {
 	r.checkReleaseEnds()
 	r.awaitInvariant(truthfulStatus, r.promises.healingLimit(), r.checkHealthy)
-	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)
+	r.awaitInvariant(changesKept, r.agreementLimit(), r.checkAgreement)
 	for _, reg := range r.changes.registers {
 		value, _ := reg.read(r.running()[0]) // checkAgreement has read it
 		r.checkValue(r.running()[0], reg, value)
@@ -179,7 +179,7 @@ func (r *run) checkRepaired() {
 	}
 	r.checkAllSlotsUsable()
 	r.checkWitness()
-	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)
+	r.awaitInvariant(changesKept, r.agreementLimit(), r.checkAgreement)
 }
 
 func (r *run) awaitInvariant(i invariant, limit time.Duration, check func() error) {
