@@ -24,6 +24,7 @@ type node struct {
 	starting  bool // it has not opened its ports as a member yet
 	unaware   bool // it has a fault that it finds only when it gets clients
 	powerOn   func()
+	failures  int // the faults and stops that it has met
 
 	pathOutage pathOutage
 

@@ -62,7 +62,7 @@ func (r *run) separates(f *fault, a, b *node) bool {
 }
 
 // mayLackOffer returns why another holder may not know of a connection's node: they have been cut off since that node began to serve the
-// address, or since the holder started. The same goes for a node that has connections itself, because the packets visit it.
+// address, or since the holder started. The same goes for a node that has connections or a share, because the packets visit it.
 func (r *run) mayLackOffer(c *connection) exception {
 	isUnaware := func(holder *node) bool {
 		outage := r.offers.outages[[2]*node{c.node, holder}]
@@ -72,9 +72,11 @@ func (r *run) mayLackOffer(c *connection) exception {
 		return holder != c.node && !wasInTouch && isRecent
 	}
 	visited := r.nodesAt(c.address)
-	if c.hasMoved {
-		hasConnections := func(n *node) bool { return len(n.Connections(netip.MustParseAddr(c.address))) > 0 }
-		visited = slices.Concat(visited, filter(r.running(), hasConnections))
+	if c.hasMoved || distributes(r.settings) {
+		isVisited := func(n *node) bool {
+			return (distributes(r.settings) && !n.drained) || len(n.Connections(netip.MustParseAddr(c.address))) > 0
+		}
+		visited = slices.Concat(visited, filter(r.running(), isVisited))
 	}
 	return exception("the new holder has had no message from its node").when(slices.ContainsFunc(visited, isUnaware))
 }

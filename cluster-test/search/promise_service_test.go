@@ -188,10 +188,13 @@ func (p *promises) keepsHolder() bool {
 
 // mayMoveAgain returns why an address may return to a node that has had it since the last change.
 func (p *promises) mayMoveAgain() exception {
+	hasSlowLink := slices.ContainsFunc(p.r.faults, func(f *fault) bool { return f.provides&reachPeers != 0 && f.mode == "slow" })
+	lacksUDP := slices.ContainsFunc(p.r.faults, func(f *fault) bool { return f.name == "udp" })
 	return cmp.Or(
 		flapping.when(p.r.countFlapping() > 0),
 		quorumRecovered.when(p.r.recovered && !p.r.allHave(reachPeers)),
 		startedAlone.when(p.mayHaveTwoMajorities),
+		exception("probes over TCP are too slow to replace UDP").when(hasSlowLink && lacksUDP),
 		exception("a hook fails").unless(p.r.allHave(runHook)),
 		exception("a node finds its fault only when it gets clients").unless(p.r.allHave(accept|reachBackends)),
 		exception("a node finds a fault of its disk only when it writes").unless(p.r.allHave(store)),

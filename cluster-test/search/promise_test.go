@@ -37,6 +37,8 @@ const (
 	saveTime = 10 * time.Second
 	// maxFlapOutages is how often a flapping node may interrupt clients.
 	maxFlapOutages = 3
+	// maxQuickReturns is the number of failures after which a node still takes traffic again within healingTime.
+	maxQuickReturns = 3
 )
 
 // The exceptions that several checks have.
@@ -150,7 +152,7 @@ func (p *promises) update() {
 // healingLimit returns how long after a repair all nodes must be in service again.
 func (p *promises) healingLimit() time.Duration {
 	limit := healingTime
-	if p.hasFlapped {
+	if p.hasFlapped || slices.ContainsFunc(p.r.nodes, func(n *node) bool { return n.failures > maxQuickReturns }) {
 		limit += maxFlapDelay
 	}
 	if slices.ContainsFunc(p.r.pool.all, func(b *backend) bool { return b.wasBroken || b.hadErrors }) {
@@ -207,6 +209,9 @@ func (p *promises) noteChange() {
 func (p *promises) faultAdded(f *fault) {
 	p.excuseStalledUsers()
 	p.hasFlapped = p.hasFlapped || f.mode == "flapping"
+	for _, n := range f.nodes {
+		n.failures++
+	}
 	isShared := len(f.nodes) == len(p.r.nodes)
 	releasesAnyway := f.provides == accept || f.mode == "unplugged" // only a node with clients notices that it cannot accept
 	switch {
@@ -263,6 +268,7 @@ func (p *promises) mayFindServersDead(n *node) {
 
 // nodeStops notes what a node may take with it.
 func (p *promises) nodeStops(n *node) {
+	n.failures++
 	p.r.forgetSightings(n, time.Now().Add(-saveTime))
 	if n == p.r.slots.occupier {
 		p.r.slots.mayExceed = "a server may still be working for a stopped node"
