@@ -4,6 +4,7 @@
 // Each address has two nftables tables. That of the IP family decides where a packet belongs (rules.go). It holds no state for TCP, because
 // the kernel's sockets show which node has a connection. That of the netdev family sends the packet to the node's MAC address, unchanged
 // except for its TTL (forward.go). Only a change needs a transaction: packets on the loopback interface renew the leases.
+// An eBPF program would need CAP_BPF, which a process lacks that was upgraded under the systemd unit of 0.3.0.
 //
 //	steerer.go    the methods, and the address on the loopback interface
 //	tables.go     writing, renewing and restoring the tables
