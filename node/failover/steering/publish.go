@@ -28,8 +28,9 @@ const (
 	maxChangesPerInterval = 4096
 
 	numRecipients = 2
-	// recipientRetryInterval is the pause after a second failure in a row.
+	// recipientRetryInterval is the pause after a second failure in a row of a list that is longer than maxCheapList.
 	recipientRetryInterval = 5 * time.Second
+	maxCheapList           = 256
 	// oldProcessScanInterval is the time between two looks at the connections of old processes.
 	oldProcessScanInterval = 2 * time.Second
 )
@@ -225,7 +226,9 @@ func (p *listPublisher) isReady(i int) bool {
 			r.failures = 0
 			break
 		}
-		r.failures++
+		if r.length > maxCheapList {
+			r.failures++
+		}
 		r.isOld = strings.Contains(err.Error(), errMalformedList.Error())
 		if r.isOld {
 			r.failures = 0

@@ -103,6 +103,19 @@ func TestCopyOfListRecoversFromLosses(t *testing.T) {
 	p.checkCopy(40, 41)
 }
 
+// A node refuses all messages while the cluster forms.
+func TestOnlyLongListIsRepeatedLate(t *testing.T) {
+	t.Parallel()
+	for length, want := range map[int]int{0: 1000, 10: 1000, 1000: 0} {
+		p := newListPair(t, "10.0.0.200")
+		for range 4 {
+			p.round(0, length, true)
+		}
+		p.round(0, 1000, false)
+		p.checkCopy(0, want)
+	}
+}
+
 // The bounds are the bytes per second that a node may send to each recipient of its list.
 func TestListTrafficIsBounded(t *testing.T) {
 	t.Parallel()
