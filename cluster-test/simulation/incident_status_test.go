@@ -222,3 +222,18 @@ func TestGracefulShutdownLogsNoError(t *testing.T) {
 		}
 	})
 }
+
+// An election gets a few seconds before it is a problem, but a node that hears nobody need not wait for one.
+func TestCutOffNodeReportsLostQuorumAtOnce(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		c.Start("")
+		time.Sleep(time.Minute)
+		n := c.Others(c.Leader())[0]
+		silence(n)
+		time.Sleep(3900 * time.Millisecond)
+		if !strings.Contains(n.Log(), "health problem began (no_quorum") {
+			c.T.Error("the node has not reported it")
+		}
+	})
+}

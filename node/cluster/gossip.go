@@ -263,6 +263,12 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 	})
 }
 
+// IsIsolated reports whether no other node has answered this one's pings recently, although some count as alive.
+func (c *Cluster) IsIsolated() bool {
+	g := c.Gossip()
+	return g != nil && g.Isolated()
+}
+
 // IsShortOfCPU reports whether this node of a cluster gets so little CPU time that it must not hold a timeout against another one.
 func (c *Cluster) IsShortOfCPU() bool {
 	g := c.Gossip()

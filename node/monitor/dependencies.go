@@ -30,6 +30,7 @@ type clusterAPI interface {
 	IsAdmittingCrowd() bool
 	IsConverging() bool
 	IsFullMesh() bool
+	IsIsolated() bool
 	IsShortOfCPU() bool
 	Link() *transport.Link
 	Neighbors() []string

@@ -23,6 +23,7 @@ type nodeHealthSnapshot struct {
 	featureProblems  []admin.Problem
 	errorCounts      []history.ErrorCount
 	recentPacketLoss bool
+	isIsolated       bool
 	isShortOfCPU     bool
 	diskSpaceWarning string
 	epochMismatch    string
@@ -185,6 +186,9 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 	} else if !c.Quorum && o.status.RaftStopped == "" {
 		cause := "no leader is elected"
 		minDuration := electionTime
+		if o.isIsolated { // no election can help
+			minDuration = 0
+		}
 		if c.Voters > 0 && 2*len(c.Unreachable) >= c.Voters {
 			cause = fmt.Sprintf("%d of %d voters are unreachable", len(c.Unreachable), c.Voters)
 			minDuration = 0

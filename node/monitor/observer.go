@@ -141,6 +141,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	o.epochMismatch = svc.cluster.Raft().EpochMismatch()
 	o.hasLostRaftLog = svc.cluster.Raft().HasLostOnlyLogWithin(24 * time.Hour) // the notice ends after a day, or with a restart
 	o.lacksVersion = svc.syncer.AwaitsFirstVersion()
+	o.isIsolated = svc.cluster.IsIsolated()
 	o.isShortOfCPU = svc.cluster.IsShortOfCPU()
 	o.taskFailures = svc.env.Tasks.Failures()
 	o.errorCounts = svc.history.RecentErrors(o.now, svc.balancer)
