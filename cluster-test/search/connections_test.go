@@ -47,6 +47,8 @@ type connection struct {
 	dueAt     time.Time
 	result    chan connectionResult
 
+	unlistedAt time.Time // when cluster messages failed while it was new
+
 	hasMoved    bool      // another node has held the address
 	hasMetFault bool      // of any node or link
 	limit       time.Time // after which it may be closed; zero if there is none
@@ -139,7 +141,10 @@ func (r *run) startConnection(kind transfer, address string) {
 	}()
 }
 
-func (c *connection) isNew() bool { return time.Since(c.startedAt) <= listTime }
+// isNew reports whether the other nodes may lack the connection, and take its node's silence for an outage that began before it was listed.
+func (c *connection) isNew() bool {
+	return time.Since(c.startedAt) <= listTime || time.Since(c.unlistedAt) <= failoverTime
+}
 
 func (c *connection) allowEndAt(limit time.Time, reason exception) {
 	if c.limit.IsZero() || limit.Before(c.limit) {
@@ -210,6 +215,9 @@ func (r *run) connectionsMeetFault(f *fault) {
 	r.disturbResets()
 	for _, c := range r.connections {
 		c.hasMetFault = true
+		if f.provides&reachPeers != 0 && time.Since(c.startedAt) <= listTime {
+			c.unlistedAt = time.Now()
+		}
 	}
 	affected := r.connectionsOn(f.nodes...)
 	if f.provides == accept {
