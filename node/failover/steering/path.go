@@ -63,7 +63,9 @@ func (a *address) isSilent(p *peer, way *path) bool {
 	if isTakingOver && way.isPresent() && !p.hasEnded(way) { // a holder returns probes only once it has lost the address
 		return false
 	}
-	return way.Misses >= missesUntilSilent || (!p.isAlive && way.Misses >= missesUntilNoShare)
+	// If probes have outlasted its cluster messages, the other nodes need time to stop resetting unknown connections.
+	isDead := !p.isAlive && !way.returnedAt.After(p.lostAt)
+	return way.Misses >= missesUntilSilent || (isDead && way.Misses >= missesUntilNoShare)
 }
 
 // neighborsOf returns the peers in this node's subnet with which it may exchange packets, and updates the list of their paths.
