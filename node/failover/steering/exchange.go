@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
@@ -76,6 +77,11 @@ func (p *peer) offerFor(addr netip.Addr) offer {
 
 // isResponsive reports whether the peer's offers are up to date.
 func (p *peer) isResponsive() bool { return p.isAlive && p.err == nil }
+
+// isNotRunning reports whether the peer has answered the last call with errNotRunning.
+func (p *peer) isNotRunning() bool {
+	return p.err != nil && strings.Contains(p.err.Error(), errNotRunning.Error())
+}
 
 // mayBeJoining reports whether the peer has just begun to refuse calls, as it does until each of the two nodes knows that the other has joined.
 func (p *peer) mayBeJoining() bool {

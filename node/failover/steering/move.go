@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -48,10 +47,10 @@ func (s *Service) Keep(ctx context.Context, successors map[netip.Addr]string) (k
 // move is the preparation of one address for its release.
 type move struct {
 	*address
-	successorID   string
-	beganAt       time.Time
-	agreedAt      time.Time // when the successor had this node's offer
-	isUnconfirmed bool      // the successor has neither agreed nor refused in time
+	successorID string
+	beganAt     time.Time
+	agreedAt    time.Time // when the successor had this node's offer
+	isInDoubt   bool      // no node has agreed in time, but the one that takes the address can pass packets on
 }
 
 func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]string) (kept []netip.Addr) {
@@ -63,9 +62,8 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 			s.update()
 			pending = slices.DeleteFunc(pending, func(m *move) bool {
 				isVerified, reason := s.checkMove(m, ctx.Err() != nil)
-				isInDoubt := m.isUnconfirmed && s.knowsStandingOffer(m)
 				switch {
-				case isInDoubt:
+				case m.isInDoubt:
 					kept = append(kept, m.addr)
 					s.keepUnverified(m)
 				case isVerified:
@@ -88,10 +86,18 @@ func (s *Service) prepareMove(ctx context.Context, successors map[netip.Addr]str
 	return kept
 }
 
-// knowsStandingOffer reports whether the successor has answered an earlier offer, so that it can pass packets on without a further one.
-func (s *Service) knowsStandingOffer(m *move) bool {
-	theirs := s.peer(m.successorID).offerFor(m.addr)
+// canPassOn reports whether a peer has answered an earlier offer, so that it can pass packets on without a further one.
+func (m *move) canPassOn(p *peer) bool {
+	theirs := p.offerFor(m.addr)
 	return m.checkOffer(&theirs) == ""
+}
+
+// hasSubstitute reports whether the successor is gone or going, and another node can pass packets on in its place.
+func (s *Service) hasSubstitute(m *move) bool {
+	if successor := s.peer(m.successorID); successor.isAlive && !successor.isNotRunning() {
+		return false
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.peers)), func(p *peer) bool { return p.isResponsive() && m.canPassOn(p) })
 }
 
 // keepUnverified keeps the connections of a move whose successor has not confirmed it, like those of an address that was lost.
@@ -178,13 +184,15 @@ func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason str
 		return false, m.err.Error()
 	case m.kept == nil || s.ctx == nil:
 		return false, "this node has stopped passing on packets"
+	case (hasCalled || !p.isAlive) && s.hasSubstitute(m):
+		m.isInDoubt = true
+		return false, fmt.Sprintf("node %s has stopped", p.name)
 	case hasCalled && p.err != nil && !p.hasTimedOut:
-		isUnconfirmed := !strings.Contains(p.err.Error(), errNotRunning.Error())
-		wouldClose := !(isUnconfirmed && s.knowsStandingOffer(m)) && s.takeCensus(promptInterval)[m.addr] > 0
+		m.isInDoubt = !p.isNotRunning() && m.canPassOn(p)
+		wouldClose := !m.isInDoubt && s.takeCensus(promptInterval)[m.addr] > 0
 		if wouldClose && !isTimeUp && time.Since(m.beganAt) < secondCallTime {
 			return false, ""
 		}
-		m.isUnconfirmed = isUnconfirmed
 		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
 	case hasResponded && m.checkOffer(&theirs) != "":
 		return false, fmt.Sprintf("node %s %s", p.name, m.checkOffer(&theirs))
@@ -193,7 +201,7 @@ func (s *Service) checkMove(m *move, isTimeUp bool) (isVerified bool, reason str
 	case hasResponded && m.paths[m.successorID].works():
 		return true, ""
 	case isTimeUp:
-		m.isUnconfirmed = true
+		m.isInDoubt = m.canPassOn(p)
 		return false, fmt.Sprintf("node %s has not responded within %v", p.name, time.Since(m.beganAt).Round(100*time.Millisecond))
 	case m.failing.Holds(): // this node's probes cannot return yet
 	case hasResponded && m.agreedAt.IsZero():

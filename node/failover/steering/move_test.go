@@ -40,6 +40,9 @@ type moveSite struct {
 	successorDelay time.Duration // until the successor has its plan and responds
 	probeDuration  time.Duration // as on a busy holder
 	refusesFor     time.Duration // the successor has not joined the cluster until then
+	isStopping     bool          // the successor is
+	hasLeft        bool          // the successor has
+	hasThirdNode   bool
 	isPathBroken   bool
 	clients        []lb.Client
 
@@ -56,15 +59,20 @@ func (m *moveSite) Nodes() (placement.Node, []placement.Node) {
 func (m *moveSite) Readiness() *readiness.Owner { return m.owner }
 
 func (m *moveSite) Members() []gossip.Member {
-	var member gossip.Member
-	member.ID = "successor"
-	member.Name = "successor"
-	member.Alive = true
-	return []gossip.Member{member}
+	members := []gossip.Member{{ID: "successor", NodeMeta: gossip.NodeMeta{Name: "successor"}, Alive: !m.hasLeft}}
+	if m.hasThirdNode {
+		members = append(members, gossip.Member{ID: "third", Alive: true})
+	}
+	return members
 }
 
-func (m *moveSite) Call(ctx context.Context, _, _ string, _ []byte) ([]byte, error) {
-	if time.Since(m.began) < m.refusesFor {
+func (m *moveSite) Call(ctx context.Context, id, _ string, _ []byte) ([]byte, error) {
+	switch {
+	case id == "third":
+		return json.Marshal(nodeOffers{Offers: []offer{{Addr: netip.MustParseAddr(movedIP), NodeAddr: netip.MustParseAddr("10.0.0.3")}}})
+	case m.isStopping:
+		return nil, errNotRunning
+	case time.Since(m.began) < m.refusesFor:
 		return nil, errors.New("refused")
 	}
 	select {
@@ -173,6 +181,25 @@ func TestMoveWaitsForBusyNodes(t *testing.T) {
 		"refusing successor and no clients": {
 			site:   moveSite{refusesFor: time.Hour},
 			reason: "node successor does not respond",
+			within: 50 * time.Millisecond,
+		},
+		"refusing successor beside a third node": { // it may take the address all the same
+			site:   moveSite{refusesFor: time.Hour, hasThirdNode: true, clients: clients},
+			reason: "node successor does not respond",
+			within: 800 * time.Millisecond,
+		},
+		"stopping successor": {
+			site:       moveSite{isStopping: true, clients: clients},
+			hasOffered: true,
+			reason:     "node successor does not respond",
+			within:     800 * time.Millisecond,
+		},
+		"stopping successor beside a third node": {
+			site:   moveSite{isStopping: true, hasThirdNode: true, clients: clients},
+			within: 50 * time.Millisecond,
+		},
+		"departed successor beside a third node": {
+			site:   moveSite{hasLeft: true, hasThirdNode: true, clients: clients},
 			within: 50 * time.Millisecond,
 		},
 		"another failure": {
