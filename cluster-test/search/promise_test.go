@@ -222,9 +222,6 @@ func (p *promises) faultAdded(f *fault) {
 	default:
 		p.noteChange()
 	}
-	if f.mode == "no-input" && f.provides&reachPeers != 0 && p.r.entry == "dns" { // its next announcement makes it seem alive again
-		p.allowFailures(detectionTime)
-	}
 	// Clients may come to these nodes at any time if an address has yet to move back, or if a fault shows only at a write.
 	if time.Since(p.repairedAt) <= p.healingLimit() || !p.r.allHave(store) {
 		for _, n := range filter(p.r.running(), func(n *node) bool { return !p.r.has(n, accept) }) {

@@ -3,9 +3,12 @@ package failover
 import (
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/weir-lb/weir/discovery/zone"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/failover/placement"
 )
 
 // SetTXTSource sets the source of the DNS server's TXT records. It must be called before the cluster opens.
@@ -58,8 +61,11 @@ func (s *Service) listenDNSTCP(at netip.AddrPort) (net.Listener, error) {
 // dnsZoneNodes returns the live nodes and the client addresses that they advertise.
 func (s *Service) dnsZoneNodes() (list []zone.Node) {
 	view := s.clusterView()
+	hasSoundNode := slices.ContainsFunc(view.Nodes, func(n placement.Node) bool {
+		return n.Ready && n.Capabilities.Has(capability.FollowsLog)
+	})
 	for _, n := range view.Nodes {
-		mayBeDead := view.IsIsolated && n.ID != string(s.cluster.SelfID())
+		mayBeDead := !n.IsSelf && (view.IsIsolated || (hasSoundNode && s.mayOnlySend(&n)))
 		one := zone.Node{Name: n.Name, Ready: n.Ready && !mayBeDead}
 		for _, claim := range n.Claims {
 			if claim.IsNodeOwnAddr {
@@ -71,4 +77,10 @@ func (s *Service) dnsZoneNodes() (list []zone.Node) {
 		}
 	}
 	return list
+}
+
+// mayOnlySend reports whether a node's own announcement that it is cut off is all that has made it count as alive again.
+func (s *Service) mayOnlySend(n *placement.Node) bool {
+	m, _ := s.cluster.Gossip().Member(n.ID)
+	return !n.Capabilities.Has(capability.FollowsLog) && m.AckedAt.Before(m.AliveChangedAt)
 }
