@@ -24,12 +24,16 @@ type failoverTimer struct {
 }
 
 // timeFailover starts the timer after a failure. It ignores an external load balancer, whose health checks decide the time.
-func (r *run) timeFailover() {
+// needsProbes means that the other nodes must detect the failure themselves.
+func (r *run) timeFailover(needsProbes bool) {
 	p := &r.promises
 	if r.entry == "ready" || !p.servedFrom.After(time.Now()) {
 		return
 	}
 	t := &failoverTimer{startedAt: time.Now(), deadline: p.servedFrom, mayFail: p.mayFailRequests(), result: make(chan error, 1)}
+	if needsProbes && r.entry != "dns" { // whose limit includes them
+		t.deadline = t.deadline.Add(p.probeOrderLimit())
+	}
 	r.failoverTimer = t
 	nodes := r.running()
 	go func() {

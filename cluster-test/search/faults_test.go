@@ -232,7 +232,7 @@ func (r *run) addFault(f *fault) {
 	r.faults = append(r.faults, f)
 	r.inject(f)
 	r.promises.faultAdded(f)
-	r.timeFailover()
+	r.timeFailover(f.provides&reachPeers != 0)
 	if mustKeepSessions {
 		r.stallRequests(f.nodes[0])
 	}

@@ -117,7 +117,7 @@ func (r *run) stop(method string, nodes ...*node) {
 	if method == "term" && hasClients {
 		r.promises.allowFailures(handoverTime + r.promises.hookLimit())
 	}
-	r.timeFailover()
+	r.timeFailover(method != "quit" && method != "term")
 	if method != "quit" {
 		r.cutDownloads(nodes...)
 	}

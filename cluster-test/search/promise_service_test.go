@@ -90,7 +90,18 @@ func (p *promises) failoverLimit() time.Duration {
 	case failing == 1 || unable == 0 || !p.r.allHave(reachClients):
 		limit += failoverTime
 	}
+	if p.r.entry == "dns" { // its clients do not wait for the move, but fail
+		limit += p.probeOrderLimit()
+	}
 	return limit + p.hookLimit()
+}
+
+// probeOrderLimit returns the time that an unlucky order of probes adds to a failover.
+func (p *promises) probeOrderLimit() time.Duration {
+	if len(p.r.members()) <= 3 {
+		return 0
+	}
+	return probeOrderTime
 }
 
 // isFailing reports whether the other nodes may not yet agree that a node has failed.

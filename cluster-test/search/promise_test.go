@@ -11,7 +11,8 @@ import (
 // The time limits of the invariants.
 const (
 	handoverTime    = time.Second             // a node has stopped cleanly
-	failoverTime    = 3200 * time.Millisecond // a node has failed
+	failoverTime    = 3 * time.Second         // a node has failed
+	probeOrderTime  = 1600 * time.Millisecond // more than three nodes may need this in addition to notice that
 	detectionTime   = 8 * time.Second         // several nodes have failed at once
 	giveUpTime      = 10 * time.Second        // a node runs, but cannot serve
 	hookTimeout     = 30 * time.Second
