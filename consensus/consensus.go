@@ -164,6 +164,7 @@ type Consensus struct {
 	proposeMu               task.SlowRWMutex          // read-locked to propose a command; write-locked if the command has a precondition
 	lastFollowed            atomic.Pointer[time.Time] // when this node last was caught up with the leader
 	lastExcused             atomic.Pointer[time.Time] // when a later check last failed during congestion, or nil
+	lastForwarded           atomic.Pointer[time.Time] // when a call last reached an unknown leader through another node, or nil
 	leavingNodes            leavingNodes
 	reportedAddrs           selfReportedAddrs
 	warnedOtherClusterAddrs sync.Map                  // addresses of nodes that were logged as belonging to another cluster

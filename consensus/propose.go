@@ -167,6 +167,13 @@ func (c *Consensus) Read(ctx context.Context) (*state.State, error) {
 	return c.State(), nil
 }
 
+// ReachLeader waits up to leaderTimeout until a leader responds, on any way that a proposal could take. The error is a *NoQuorumError
+// or a *NodeRejectedError.
+func (c *Consensus) ReachLeader(ctx context.Context, leaderTimeout time.Duration) error {
+	_, err := c.callLeader(ctx, rpcRequest{Kind: rpcAppliedIndex}, leaderTimeout)
+	return err
+}
+
 // TryCatchUp is like Read, for callers that can fall back to the local state. It reports whether this node has caught up.
 // It waits long enough for an election, but returns immediately if there is no leader and no election is likely to
 // succeed.
@@ -205,9 +212,12 @@ func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout 
 		changed := c.engineOrLeaderChanged.wait()
 		r, err := c.callLeaderOnce(ctx, m)
 		// Still no leader after an election's duration: another node may know one, so forward through it.
-		if errors.Is(err, errNoLeader) && !triedOthers && time.Since(began) > 2*c.opts.Timeouts.Heartbeat {
+		if errors.Is(err, errNoLeader) && !triedOthers && (time.Since(began) > 2*c.opts.Timeouts.Heartbeat || c.hasJustForwarded()) {
 			triedOthers = true
 			r, err = c.forwardViaOtherNodes(ctx, m, err, c.addrsOfNodesKnowingLeader)
+			if err == nil {
+				c.lastForwarded.Store(new(time.Now()))
+			}
 		}
 		var refused *NodeRejectedError
 		switch {
@@ -230,6 +240,12 @@ func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout 
 			return rpcResponse{}, c.noQuorumError(err)
 		}
 	}
+}
+
+// hasJustForwarded reports whether a call has recently reached the leader only through another node.
+func (c *Consensus) hasJustForwarded() bool {
+	at := c.lastForwarded.Load()
+	return at != nil && time.Since(*at) < 2*c.opts.Timeouts.Heartbeat
 }
 
 // waitForLeaderChange waits for a possible leader change, or for delay. It returns false if ctx is done or c is closed.

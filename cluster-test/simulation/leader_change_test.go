@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
@@ -136,5 +137,29 @@ func TestWriteThatFindsLeaderDiskHungSucceeds(t *testing.T) {
 		c.Must(follower.CheckBackends("a b"))
 		repair()
 		c.AwaitBackends("a b")
+	})
+}
+
+// A node that waits for a leader may lack changes, as after a crash or an outage. A command must not be planned without them.
+func TestWriteIsPlannedOnceLeaderIsReached(t *testing.T) {
+	t.Parallel()
+	runScaledPool(t, 3, "", func(p *scaledPool) {
+		n := p.Nodes[0]
+		plugIn := n.Unplug()
+		time.Sleep(leaderLossLimit)
+		p.Nodes[1].MustRun("upstream", "drain", "app", p.backends[0].Addr)
+		time.AfterFunc(time.Second, plugIn)
+		p.Must(checkCommandResult(n, 0, p.backends[0].Addr+" reset", "upstream", "reset", "app"))
+		p.Must(p.checkAdminStates())
+	})
+}
+
+func TestWriteTakesDetourToLeader(t *testing.T) {
+	t.Parallel()
+	runScaledPool(t, 3, "", func(p *scaledPool) {
+		n := p.Follower()
+		n.Inject(simhost.Fault{Calls: simhost.Traffic, Peer: p.Leader().Machine, Hang: true})
+		time.Sleep(leaderLossLimit)
+		p.Must(checkCommandResult(n, 0, "this node has not applied it yet", "upstream", "drain", "app", p.backends[0].Addr))
 	})
 }

@@ -122,51 +122,20 @@ func (w *Writer) RecordRequest(ctx context.Context, requestID string) error {
 	return err
 }
 
-// PlanAndPropose waits until this node has applied all acknowledged writes, then proposes the change that plan returns.
-// If that wait times out, it still proposes the change, provided that this node is a member and plan succeeds on its possibly stale state.
-// A request ID that was already applied returns its original result. plan may set other fields of command.
-func (w *Writer) PlanAndPropose(ctx context.Context, o admin.WriteOptions, command *state.Command, plan func() (state.Change, error)) (admin.Result, error) {
-	var err error
-	command.Change, err = plan()
-	if admin.CodeOf(err) == admin.BadParameter {
-		return admin.Result{}, err
+// leaderTimeoutOf returns how long a write waits for a leader.
+func leaderTimeoutOf(o admin.WriteOptions) time.Duration {
+	if o.LeaderWaitTimeout < 0 {
+		return admin.QuorumTimeout
 	}
-	if result, done := w.WriteResult(o.RequestID); done {
-		return result, nil
-	}
-	if err == nil && w.cluster.Raft().Status().StopReason != "" {
-		return w.Propose(ctx, o, *command)
-	}
-	limit := admin.QuorumTimeout
-	if o.LeaderWaitTimeout >= 0 {
-		limit = min(limit, max(o.LeaderWaitTimeout, transport.RPCTimeout)) // wait at least RPCTimeout, which a healthy leader may need to respond
-	}
-	isMember := w.cluster.SelfCapabilities().Has(capability.Member) // otherwise its state is empty
-	if err == nil && isMember {
-		limit = transport.RPCTimeout
-	}
-	catchUpErr := w.catchUp(ctx, limit)
-	if result, done := w.WriteResult(o.RequestID); done {
-		return result, nil
-	}
-	command.Change, err = plan()
-	if err == nil && catchUpErr != nil && !isMember {
-		return admin.Result{}, w.WriteError(ctx, catchUpErr)
-	}
-	if err == nil {
-		if catchUpErr != nil && o.LeaderWaitTimeout < 0 {
-			o.LeaderWaitTimeout = admin.QuorumTimeout - transport.RPCTimeout // subtract the time already spent waiting to catch up with the Raft leader
-		}
-		return w.Propose(ctx, o, *command)
-	}
-	if e, ok := errors.AsType[*admin.Error](err); ok && catchUpErr != nil {
-		err = w.RaftError(ctx, catchUpErr, "in this node's possibly stale state, "+e.Text)
-	}
-	return admin.Result{}, err
+	return o.LeaderWaitTimeout
 }
 
 // Propose commits a change through Raft.
 func (w *Writer) Propose(ctx context.Context, o admin.WriteOptions, command state.Command) (admin.Result, error) {
+	return w.proposeWithin(ctx, admin.QuorumTimeout, o, command)
+}
+
+func (w *Writer) proposeWithin(ctx context.Context, timeout time.Duration, o admin.WriteOptions, command state.Command) (admin.Result, error) {
 	command.Actor = o.Actor
 	if err := command.RequestID.UnmarshalText([]byte(o.RequestID)); err != nil {
 		return admin.Result{}, err
@@ -174,14 +143,10 @@ func (w *Writer) Propose(ctx context.Context, o admin.WriteOptions, command stat
 	if w.cluster.Config() != nil {
 		command.Actor += " on " + w.cluster.Config().Node
 	}
-	timeout := o.LeaderWaitTimeout
-	if timeout < 0 {
-		timeout = admin.QuorumTimeout
-	}
-	limit, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
+	limit, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	before := w.cluster.State()
-	r, err := w.cluster.Raft().ProposeWithLeaderTimeout(limit, command, timeout)
+	r, err := w.cluster.Raft().ProposeWithLeaderTimeout(limit, command, leaderTimeoutOf(o))
 	r, err = w.cluster.Raft().RetryIfLeaderStalled(ctx, command, r, err)
 	if err != nil {
 		return admin.Result{}, w.WriteError(ctx, err)
