@@ -132,6 +132,7 @@ func (r *run) startConnection(kind transfer, address string) {
 		dueAt:     time.Now().Add(length + retransmitTime),
 		result:    make(chan connectionResult, 1),
 	}
+	c.mayFail = r.mayLackOffer(c) // the next step may stop the node that lacks it
 	r.connections = append(r.connections, c)
 	deadline := c.dueAt.Add(backoffTime)
 	go func() {
