@@ -140,7 +140,7 @@ func TestSingleUseJoinSkipsFaultyMembers(t *testing.T) {
 	joiners[1].run(commands[1], 4, "no member that responds has a quorum")
 	leader.start()
 
-	leader.awaitOutput("cluster token list", " used ") // it has applied its log again
+	leader.awaitOutput("cluster token list", "(?s) used .* used ") // it has applied its log again; its saved state may show the first
 	inviter.stop(syscall.SIGKILL)
 	leader.stopRaft()
 	joiners[1].run(commands[1], 1, "Raft is not running")
