@@ -3,7 +3,6 @@ package roll
 import (
 	"context"
 	"errors"
-	"slices"
 	"testing"
 	"time"
 
@@ -218,11 +217,13 @@ func TestRevertForOtherReasonKeepsLogins(t *testing.T) {
 			prepare: func(f *fakeCluster, o *Options) {
 				o.Revert = f.revert
 				o.Restart = func(ctx context.Context, address string) error {
-					if slices.Contains(f.restarts, "a") {
-						f.server("a").webSocket = true
-						return errors.New("exit status 3")
+					if address == "a" {
+						return f.restart(ctx, address)
 					}
-					return f.restart(ctx, address)
+					f.mu.Lock()
+					defer f.mu.Unlock()
+					f.server("a").webSocket = true
+					return errors.New("exit status 3")
 				}
 			},
 			err:         "the revert has failed too: timed out: a is not idle",
