@@ -191,7 +191,7 @@ test-machines: runtests machine-image ## Test the Debian package on virtual mach
 request-cost: runtests ## Check the instructions and system calls of a plain request against their budgets. UPDATE=1 sets new budgets.
 	@$(SLOW) $(GOTEST_SELECTED) ./cluster-test/requestcost -v -run TestRequestCostMatchesBudget $(if $(UPDATE),-update)
 
-bench: $(if $(WEIR),need-go,build) ## Benchmark weir against nginx and other proxies. Options: QUICK=1, CASE=name or 'rtt*', ROUNDS=n, PROXIES=weir,nginx, WEIR=file. BENCH=list lists the cases.
+bench: $(if $(WEIR),need-go,build) ## Benchmark weir against nginx and other proxies. Options: QUICK=1, CASE=name or 'rtt*', ROUNDS=n, PROXIES=weir,nginx, WEIR=file. BENCH=list lists the cases. BENCH=dns replaces the servers of a service in DNS.
 	@$(GO) build -o bin/bench ./cluster-test/bench
 	@exec $(ISOLATE) bin/bench $(BENCH)
 

@@ -12,6 +12,7 @@
 // balance*.go measure how well several nodes share an upstream, and chart.go draws that; goal.go compares results with goals;
 // rtt*.go measure transfers with long round trips, over the link of link.go and delayline.go;
 // distribute*.go measure the nftables rules of a virtual IP, in network namespaces;
+// dns*.go measure how the proxies follow a service whose tasks are replaced, with real name servers;
 // docs.go records them for the manual; profile.go profiles weir, and pgo.go does so for the compiler;
 // fastcgi.go is the FastCGI backend; baseline.go is a minimal relay that gives a lower bound;
 // http3.go has the reference and the baseline for HTTP/3.

@@ -16,9 +16,11 @@ import (
 	"time"
 )
 
-const usage = `usage: bench [list | cost | docs | profile | parts | pgo]
+const usage = `usage: bench [list | cost | dns | docs | profile | parts | pgo]
 
 cost alternates between the proxies every 40 ms. It resolves CPU cost ratios of 0.02, but measures no latency.
+dns replaces all tasks of a service under load, and counts failed requests. Its options are CASE, WEIR and BEFORE. It looks in PATH for
+  named, consul, coredns, haproxy and nginx 1.27.3 or later, such as conda-forge's, and skips what is missing.
 docs measures the cases in docs/reference/performance.md and records them for make measure-docs. It also draws the chart.
 pgo profiles weir in the main cases, for 30 seconds each, and writes the compiler's profile.
 
@@ -52,7 +54,13 @@ func mainError(ctx context.Context, args []string) error {
 		for _, c := range cases() {
 			fmt.Printf("  %-24s %s\n", c.name, c.description)
 		}
+		fmt.Println("with BENCH=dns:")
+		for _, c := range dnsCases() {
+			fmt.Printf("  %-24s %s\n", c.name, c.description)
+		}
 		return nil
+	case "dns":
+		return dnsMain(ctx, os.Getenv)
 	case "steady":
 		return loadMain(runSteady, args[1:])
 	case "population":

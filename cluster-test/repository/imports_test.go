@@ -185,7 +185,7 @@ func libraryUsers() map[string][]string {
 		"github.com/libdns/cloudflare":      {"node/feature/acme/acmedns"},
 		"github.com/rogpeppe/go-internal":   {"node/bundle"},
 		"github.com/miekg/dns": {"node/feature/acme", "node/feature/acme/acmedns",
-			"cluster-test", "cluster-test/compare", "discovery", "discovery/dnstest", "discovery/zone", "examples/run"},
+			"cluster-test", "cluster-test/bench", "cluster-test/compare", "discovery", "discovery/dnstest", "discovery/zone", "examples/run"},
 		"golang.org/x/net/http2":         {"lb/http2", "cluster-test/bench", "lb"},
 		"github.com/pires/go-proxyproto": {"lb/listen"},
 		"github.com/quic-go/quic-go": {"lb/quicserver", "lb/http3", "lb/httpserver",
