@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -32,6 +33,94 @@ type dnsAnswer struct {
 	ttl                    time.Duration
 	unresolvedCNAME        string // the name to query next, or empty if the answer is final
 	cnameChainTooLong      bool   // the CNAME chain exceeds maxCNAMEChain
+	isTruncated            bool   // even TCP could not carry the whole response, so records may be missing
+}
+
+func (a *dnsAnswer) len() int { return len(a.addrs) + len(a.srvTargets) }
+
+func (a *dnsAnswer) isEmpty() bool { return a.len() == 0 }
+
+// lifetime returns how long the answer may be used. valid, unless it is 0, replaces the TTL of a positive answer and caps that of a
+// negative one.
+func (a *dnsAnswer) lifetime(valid time.Duration) time.Duration {
+	switch {
+	case valid == 0:
+		return a.ttl
+	case a.isEmpty():
+		return min(a.ttl, valid)
+	}
+	return valid
+}
+
+// keepMissing adds the records of before that a lacks, as far as the limits allow, except SRV records that are known to be gone.
+func (a *dnsAnswer) keepMissing(before *dnsAnswer, isGone func(config.Record) bool) {
+	has := a.members()
+	for _, addr := range before.addrs {
+		if !has[addrMember(addr)] && len(a.addrs) < maxAddrsPerName {
+			a.addrs = append(a.addrs, addr)
+		}
+	}
+	for _, r := range before.srvTargets {
+		if !has[targetMember(r)] && len(a.srvTargets) < maxSRVTargets && !isGone(r) {
+			a.srvTargets = append(a.srvTargets, r)
+		}
+	}
+	a.addrs = normalizeAddrs(a.addrs)
+	a.srvTargets = sortSRVTargets(a.srvTargets)
+}
+
+// member is a server in an answer.
+type member struct {
+	addr   netip.Addr
+	target string
+	port   uint16
+}
+
+func addrMember(addr netip.Addr) member { return member{addr: addr} }
+
+func targetMember(r config.Record) member { return member{target: r.Target, port: r.Port} }
+
+type memberSet map[member]bool
+
+func (a *dnsAnswer) members() memberSet {
+	set := make(memberSet, a.len())
+	for _, addr := range a.addrs {
+		set[addrMember(addr)] = true
+	}
+	for _, r := range a.srvTargets {
+		set[targetMember(r)] = true
+	}
+	return set
+}
+
+var (
+	errReferral      = errors.New("it refers to other name servers instead of answering")
+	errEmptyFragment = errors.New("the response over TCP is truncated, and has no answer")
+)
+
+// checkResponse returns why m is neither a positive nor a negative answer to k, or a nil error.
+func checkResponse(m *dns.Msg, k question) (ErrorCode, error) {
+	if m.Rcode != dns.RcodeSuccess && m.Rcode != dns.RcodeNameError {
+		return ErrorCode(m.Rcode), errors.New(dns.RcodeToString[m.Rcode])
+	}
+	// See RFC 2308, section 2.2. A server that claims authority does not refer to others, even if it has left out its SOA record.
+	mayRefer := !m.Authoritative && hasRecord(m.Ns, dns.TypeNS) && !hasRecord(m.Ns, dns.TypeSOA)
+	if m.Rcode == dns.RcodeNameError || (!mayRefer && !m.Truncated) {
+		return 0, nil
+	}
+	switch a := parseAnswer(m, k.name, k.qtype); {
+	case !a.isEmpty() || a.unresolvedCNAME != "":
+		return 0, nil
+	case m.Truncated:
+		return ServerFailure, errEmptyFragment
+	case hasRecord(m.Answer, k.qtype): // the SRV target "."
+		return 0, nil
+	}
+	return ServerFailure, errReferral
+}
+
+func hasRecord(section []dns.RR, rrtype uint16) bool {
+	return slices.ContainsFunc(section, func(rr dns.RR) bool { return rr.Header().Rrtype == rrtype })
 }
 
 // isResponseTo reports whether m is a response to q. A server that did not understand the query may omit the question
@@ -51,11 +140,11 @@ func isResponseTo(q, m *dns.Msg) bool {
 // parseAnswer extracts the records of type qtype for name from m, following the CNAME chain within m. Records for
 // unrelated names are ignored.
 func parseAnswer(m *dns.Msg, name string, qtype uint16) dnsAnswer {
-	a := dnsAnswer{ttl: maxTTL}
+	a := dnsAnswer{ttl: maxTTL, isTruncated: m.Truncated && m.Rcode == dns.RcodeSuccess}
 	owner := name
 	for hops := 0; ; hops++ {
 		a.collectRecords(m, owner, qtype)
-		if len(a.addrs) > 0 || len(a.srvTargets) > 0 {
+		if !a.isEmpty() {
 			return a
 		}
 		target, ttl := cnameTarget(m, owner)

@@ -1,339 +1,229 @@
 package discovery
 
 import (
-	"cmp"
 	"context"
-	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/retry"
 )
 
-// maxConcurrentLookups limits the concurrent queries for the SRV targets of one name.
-const maxConcurrentLookups = 16
+// Limits on how often a name is re-resolved.
+const (
+	minRefreshInterval = time.Second     // minimum time between lookups, even if the TTL is shorter
+	maxRefreshInterval = 5 * time.Minute // caps the TTL, so that a mistakenly long one cannot keep an answer cached for days
+	minRetryDelay      = time.Second     // delay after the first failed lookup; doubles with each further failure
+	maxRetryDelay      = 30 * time.Second
+	// maxOverlappingQueries is how many queries for the same records may run at once. A request for a new one does not wait for a slow one.
+	maxOverlappingQueries = 2
+)
 
-// initialLookupTimeout limits the first resolution of a name. Some name servers never respond to AAAA queries, and that
-// must not hold back the addresses that did arrive.
-const initialLookupTimeout = 5 * time.Second
+// queryRate limits the queries of one watch for the same records, whatever asks for them.
+var queryRate = rate{interval: time.Second / 2, burst: 12}
 
 // watchCache caches the DNS answers needed to re-resolve one server name, with an entry for each queried name and
 // record type.
 type watchCache map[question]*watchCacheEntry
 
-// watchCacheEntry is the last successful answer to a query.
+// watchCacheEntry is the last answer to a question, and the state of its queries. The fields that end in Seq are values of watcher.seq.
 type watchCacheEntry struct {
-	answer              dnsAnswer
-	refreshAt           time.Time // when to query again
-	consecutiveFailures int       // consecutive failures since the last successful answer
-	err                 error     // the last failure
-	history             answerHistory
+	question
+	lifetime  context.Context // done when the entry is evicted
+	cancel    context.CancelFunc
+	createdAt time.Time
+
+	answer     dnsAnswer
+	answerSeq  uint64        // when its query began; 0 before the first answer
+	askedAt    time.Time     // the same as a time
+	latency    time.Duration // how long that query took
+	hadRecords bool          // some answer was positive
+	rotation   rotationDetector
+	partialLen atomic.Int32 // see exchangeWhole
+
+	err                  error // the failure since that answer, if any
+	consecutiveFailures  int
+	consecutiveNegatives int
+	refreshAt            time.Time
+
+	requestedSeq, startedSeq, endedSeq uint64
+	isQueued                           bool
+	numRunning                         int
+	runningSince                       time.Time // when the running queries began, or the last of them ended
+	isOverdue                          bool      // they take so long that the answer no longer counts as current
+	tokens                             tokenBucket
 }
 
 // entry returns the entry for k, adding an empty one if there is none.
-func (c watchCache) entry(k question) *watchCacheEntry {
-	if c[k] == nil {
-		c[k] = &watchCacheEntry{}
+func (w *watcher) entry(k question) *watchCacheEntry {
+	e := w.cache[k]
+	if e == nil {
+		e = &watchCacheEntry{question: k, createdAt: time.Now()}
+		e.lifetime, e.cancel = context.WithCancel(w.lifetime)
+		w.cache[k] = e
 	}
-	return c[k]
+	return e
 }
 
-// queriesDueForRefresh returns the DNS queries in wanted that are due for a refresh, those with the fewest failures first. It
-// evicts cached A and AAAA answers that are not in wanted.
-func (c watchCache) queriesDueForRefresh(wanted []question) []question {
-	var list []question
-	keep := map[question]bool{}
-	for _, k := range wanted {
-		if !keep[k] && c.entry(k).isDue() {
-			list = append(list, k)
-		}
-		keep[k] = true
-	}
-	slices.SortStableFunc(list, func(a, b question) int { return cmp.Compare(c[a].consecutiveFailures, c[b].consecutiveFailures) })
-	for k := range c {
-		if !keep[k] && k.qtype != dns.TypeSRV {
-			delete(c, k)
-		}
-	}
-	return list
+// request has e queried again, whatever its TTL.
+func (w *watcher) request(e *watchCacheEntry) {
+	e.requestedSeq = w.seq + 1
+	w.wakeAt = time.Now()
 }
 
-// isDue reports whether to refresh the entry now. It is true slightly early, so that refreshes are batched.
-func (e *watchCacheEntry) isDue() bool { return time.Until(e.refreshAt) < minRefreshInterval/2 }
+func (e *watchCacheEntry) isBusy() bool { return e.isQueued || e.numRunning > 0 }
 
-// expire makes all answers due for a refresh. Failed queries keep their backoff.
-func (c watchCache) expire() {
-	for _, e := range c {
-		if e.err == nil {
-			e.refreshAt = time.Time{}
-		}
-	}
-}
+// isExpected reports whether e has a query that did not fail last time.
+func (e *watchCacheEntry) isExpected() bool { return e.isBusy() && e.err == nil }
 
-// isExpired reports whether all answers are due for a refresh, apart from those of failed queries.
-func (c watchCache) isExpired() bool {
-	for _, e := range c {
-		if e.err == nil && !e.isDue() {
-			return false
-		}
-	}
-	return true
-}
+// isAnswered reports whether the answer is current.
+func (e *watchCacheEntry) isAnswered() bool { return e.answerSeq != 0 && e.err == nil && !e.isOverdue }
 
-// untilNextRefresh returns the time until the next entry expires.
-func (c watchCache) untilNextRefresh(now time.Time) time.Duration {
-	wait := maxRefreshInterval
-	for _, e := range c {
-		wait = min(wait, e.refreshAt.Sub(now))
-	}
-	return max(wait, minRefreshInterval)
-}
-
-// alignIPv4AndIPv6Expiry makes a name's A and AAAA entries expire together, so that a family without addresses is not queried more
-// often than the other.
-func (c watchCache) alignIPv4AndIPv6Expiry(name string) {
-	a, b := c[question{name, dns.TypeA}], c[question{name, dns.TypeAAAA}]
+// dueAt returns when to query e. An entry that expires before horizon counts as expired.
+func (e *watchCacheEntry) dueAt(horizon time.Time) time.Time {
+	isRequested := e.requestedSeq > e.startedSeq
+	mayOverlap := isRequested && e.err == nil && e.numRunning < maxOverlappingQueries
 	switch {
-	case a == nil || b == nil || a.err != nil || b.err != nil:
-	case a.answer.isEmpty():
-		a.refreshAt = b.refreshAt
-	case b.answer.isEmpty():
-		b.refreshAt = a.refreshAt
-	case a.refreshAt.Before(b.refreshAt):
-		b.refreshAt = a.refreshAt
-	default:
-		a.refreshAt = b.refreshAt
+	case e.isQueued, e.numRunning > 0 && !mayOverlap:
+		return never()
+	case isRequested, !horizon.Before(e.refreshAt):
+		return e.tokens.availableAt(queryRate, 0)
 	}
+	return e.refreshAt
 }
 
-// update stores the result of a DNS lookup and schedules the next refresh. A failure keeps the previous answer. A
-// positive valid overrides the TTL of a non-empty answer.
-func (e *watchCacheEntry) update(a dnsAnswer, err error, valid time.Duration) {
-	if err != nil {
+// queryResult is the outcome of a query of a watch.
+type queryResult struct {
+	answer  dnsAnswer
+	err     error
+	seq     uint64
+	askedAt time.Time
+}
+
+// update stores a result unless e has the answer to a later query, and schedules the next refresh. A failure keeps the previous answer.
+func (w *watcher) update(e *watchCacheEntry, result queryResult) {
+	if result.seq < e.answerSeq {
+		return
+	}
+	if result.err != nil {
 		e.consecutiveFailures++
-		e.err = err
+		e.err = result.err
 		e.refreshAt = time.Now().Add(retryDelay(e.consecutiveFailures))
 		return
 	}
-	if valid > 0 && !a.isEmpty() {
-		a.ttl = valid
+	before := w.knownAnswer(e)
+	a := result.answer
+	if a.isTruncated {
+		a.keepMissing(&before, w.hasNoAddrs)
+	} else if e.answerSeq != 0 {
+		w.followRotation(e, &before, &a)
 	}
-	*e = watchCacheEntry{answer: a, refreshAt: time.Now().Add(refreshDelay(a.ttl)), history: e.history}
-	e.history.hasAnswer = true
+	hasLostAddrs := len(before.addrs) > 0 && a.isEmpty()
+	if srv := w.srvEntry(); srv != nil && hasLostAddrs && result.askedAt.Sub(srv.askedAt) >= minRefreshInterval {
+		w.request(srv) // the service probably has other targets by now
+	}
+	e.answer = a
+	e.answerSeq = result.seq
+	e.startedSeq = max(e.startedSeq, result.seq)
+	e.askedAt = result.askedAt
+	e.latency = time.Since(result.askedAt)
+	e.hadRecords = e.hadRecords || !a.isEmpty()
+	e.err = nil
+	e.consecutiveFailures = 0
+	e.consecutiveNegatives++
+	if !a.isEmpty() {
+		e.consecutiveNegatives = 0
+	}
+	e.refreshAt = time.Now().Add(refreshDelay(w.lifetimeOf(e)))
 }
 
-func (a *dnsAnswer) isEmpty() bool { return len(a.addrs) == 0 && len(a.srvTargets) == 0 }
-
-// refreshEntry runs one query and stores its result in e.
-func (w *watcher) refreshEntry(ctx context.Context, k question, e *watchCacheEntry) {
-	if e.err == nil {
-		w.progress.addExpected(1)
-		defer w.progress.addExpected(-1)
-	} else if w.lastUpdate.Failure == PartialFailure { // the answers that do arrive must not grow old behind this query
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, initialLookupTimeout)
-		defer cancel()
+// lifetimeOf returns how long the answer of e is used. A negative one is often only a gap, so it lasts longer only as it is repeated, and
+// never longer than the SRV records that have led to its name.
+func (w *watcher) lifetimeOf(e *watchCacheEntry) time.Duration {
+	valid := w.query.Resolver.Valid
+	lifetime := e.answer.lifetime(valid)
+	if !e.answer.isEmpty() {
+		return lifetime
 	}
-	if !e.history.hasAnswer && (k.qtype == dns.TypeSRV || w.key.service == "") {
-		e.history.numStored = numStoredRecords(w.query.Stored, k.qtype)
+	if srv := w.srvEntry(); srv != nil {
+		lifetime = min(lifetime, srv.answer.lifetime(valid))
 	}
-	l := w.newLookup()
-	l.exchange = func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-		return w.exchangeWhole(ctx, e, server, q)
-	}
-	a, err := l.resolve(ctx, k.name, k.qtype)
-	e.update(a, err, w.query.Resolver.Valid)
+	return min(lifetime, retry.Backoff{Min: minRefreshInterval, Max: maxNegativeTTL}.Delay(e.consecutiveNegatives))
 }
 
-// refreshSRV returns the SRV records, after refreshing them if they are due.
-func (w *watcher) refreshSRV(ctx context.Context) []config.Record {
-	k := question{w.key.host, dns.TypeSRV}
-	e := w.cache.entry(k)
-	if !e.isDue() {
-		return e.answer.srvTargets
+// knownAnswer returns the answer of e, or before the first one its part of the servers that an earlier process or another node has found.
+func (w *watcher) knownAnswer(e *watchCacheEntry) (a dnsAnswer) {
+	if e.answerSeq != 0 {
+		return e.answer
 	}
-	ctx, cancel := context.WithTimeout(ctx, w.query.Timeout)
-	defer cancel()
-	w.refreshEntry(ctx, k, e)
-	if e.err == nil {
-		w.cacheAdditionalSection(e)
-	}
-	return e.answer.srvTargets
-}
-
-// cacheAdditionalSection caches the target addresses from the additional section of e's SRV response. They expire together
-// with e.
-func (w *watcher) cacheAdditionalSection(e *watchCacheEntry) {
-	entries := []*watchCacheEntry{e}
-	for _, t := range e.answer.srvTargets {
-		for _, qtype := range enabledAddrRecordTypes(w.query.Resolver) {
-			k := question{t.Target, qtype}
-			extra, ok := e.answer.additionalSectionAddrs[k]
-			if !ok {
-				continue
-			}
-			w.cache.entry(k).update(extra, nil, w.query.Resolver.Valid)
-			entries = append(entries, w.cache[k])
+	for _, r := range w.query.Stored {
+		if e.qtype == dns.TypeSRV {
+			r.Addrs = nil
+			a.srvTargets = append(a.srvTargets, r)
+		} else if r.Target == "" || r.Target == e.name {
+			a.addrs = append(a.addrs, r.Addrs...)
 		}
 	}
-	e.answer.additionalSectionAddrs = nil
+	a.addrs = normalizeAddrs(slices.DeleteFunc(a.addrs, func(addr netip.Addr) bool { return addrRecordType(addr) != e.qtype }))
+	a.srvTargets = sortSRVTargets(a.srvTargets)
+	return a
+}
+
+// hasNoAddrs reports whether the name servers have said that a target has no addresses.
+func (w *watcher) hasNoAddrs(target config.Record) bool {
+	return !slices.ContainsFunc(w.qtypes, func(qtype uint16) bool {
+		e := w.cache[question{target.Target, qtype}]
+		return e == nil || e.answerSeq == 0 || !e.answer.isEmpty()
+	})
+}
+
+// alignFamilies makes a name's A and AAAA entries expire together, so that a family without addresses is not queried more
+// often than the other.
+func (c watchCache) alignFamilies(name string) {
+	a, b := c[question{name, dns.TypeA}], c[question{name, dns.TypeAAAA}]
+	isSettled := func(e *watchCacheEntry) bool { return e != nil && e.isAnswered() && !e.isBusy() }
+	switch {
+	case !isSettled(a) || !isSettled(b):
+	case a.answer.isEmpty() == b.answer.isEmpty():
+		a.refreshAt = earliest(a.refreshAt, b.refreshAt)
+		b.refreshAt = a.refreshAt
+	case a.answer.isEmpty():
+		a.refreshAt = b.refreshAt
+	default:
+		b.refreshAt = a.refreshAt
+	}
+}
+
+// cacheAdditionalSection caches the target addresses from the additional section of the SRV response. They expire together with it.
+func (w *watcher) cacheAdditionalSection(srv *watchCacheEntry) {
+	entries := []*watchCacheEntry{srv}
+	for _, e := range w.addrEntries() {
+		if extra, ok := srv.answer.additionalSectionAddrs[e.question]; ok {
+			w.update(e, queryResult{answer: extra, seq: srv.answerSeq, askedAt: srv.askedAt})
+			entries = append(entries, e)
+		}
+	}
+	srv.answer.additionalSectionAddrs = nil
 	first := slices.MinFunc(entries, func(a, b *watchCacheEntry) int { return a.refreshAt.Compare(b.refreshAt) }).refreshAt
-	for _, other := range entries {
-		other.refreshAt = first
+	for _, e := range entries {
+		e.refreshAt = first
 	}
 }
 
-// refreshAddrs resolves the names that are uncached or expired. All queries share one timeout, so that many
-// unresponsive SRV targets cannot delay the results of the others. Queries that miss the timeout run in the next
-// refresh.
-func (w *watcher) refreshAddrs(ctx context.Context, names []string) {
-	timeout := w.query.Timeout
-	if !w.hasUpdate {
-		timeout = min(timeout, initialLookupTimeout)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	var wanted []question
-	for _, name := range names {
-		for _, qtype := range enabledAddrRecordTypes(w.query.Resolver) {
-			wanted = append(wanted, question{name, qtype})
-		}
-	}
-	sem := make(chan struct{}, maxConcurrentLookups)
-	var wg task.Group
-	for _, k := range w.cache.queriesDueForRefresh(wanted) {
-		e := w.cache[k]
-		sem <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-sem }()
-			if ctx.Err() == nil {
-				w.refreshEntry(ctx, k, e)
-			} else if e.err == nil {
-				e.err = &Error{Code: TimedOut} // out of time before this query was sent; it stays due, so the next refresh sends it
-			}
-		})
-	}
-	wg.Wait()
-	for _, name := range names {
-		w.cache.alignIPv4AndIPv6Expiry(name)
-	}
+// refreshDelay returns the refresh delay for a TTL. It subtracts up to 10% of jitter, so that names resolved together
+// are not refreshed together.
+func refreshDelay(ttl time.Duration) time.Duration {
+	ttl = min(max(ttl, minRefreshInterval), maxRefreshInterval)
+	return max(ttl-time.Duration(rand.Int64N(int64(ttl/10))), minRefreshInterval)
 }
 
-// buildUpdate computes an Update from the cache. If a lookup failure leaves no records, the previous records are kept.
-func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
-	var errs lookupErrorSummary
-	list := []config.Record{{Target: w.name()}}
-	if w.key.service != "" {
-		list = targets
-		if e := w.cache[question{w.key.host, dns.TypeSRV}]; e.err != nil {
-			errs.add("", e.err)
-		} else if len(targets) == 0 {
-			errs.add("", errNotFound)
-		}
-	}
-	var records []config.Record
-	var unanswered []AddressQuery
-	remaining := maxAddrsPerName
-	for _, r := range list {
-		name := r.Target
-		var err error
-		r.Addrs, err = w.cachedAddrs(name)
-		r.Addrs = r.Addrs[:min(len(r.Addrs), remaining)]
-		if w.key.service == "" {
-			r.Target = ""
-		}
-		remaining -= len(r.Addrs)
-		if len(r.Addrs) > 0 {
-			records = append(records, r)
-		}
-		errs.add(r.Target, err)
-		for _, qtype := range enabledAddrRecordTypes(w.query.Resolver) {
-			if w.cache[question{name, qtype}].err != nil {
-				unanswered = append(unanswered, AddressQuery{Target: r.Target, Port: r.Port, IPv6: qtype == dns.TypeAAAA})
-			}
-		}
-	}
-	if len(records) > 0 {
-		return WatchUpdate{Records: records, Err: errs.err(), Failure: w.classifyFailure(&errs), Unanswered: unanswered}
-	}
-	// nxdomain=keep applies without previous records too: the subscriber may have servers from another node or process.
-	if errs.lookupFailed || w.key.keepRecordsOnNotFound {
-		u := WatchUpdate{Records: w.lastUpdate.Records, Err: errs.err(), Failure: TotalFailure, repeatsRecords: true}
-		if srv := w.cache[question{w.key.host, dns.TypeSRV}]; srv != nil && srv.err == nil {
-			u.Unanswered = unanswered
-		}
-		return u
-	}
-	return WatchUpdate{NameNotFound: true, Err: errs.err()}
-}
-
-// classifyFailure returns whether the last DNS lookup failed partly, totally or not at all. Call it only if the cache
-// still holds records for the name.
-func (w *watcher) classifyFailure(errs *lookupErrorSummary) FailureExtent {
-	if !errs.lookupFailed {
-		return NoFailure
-	}
-	qtypes := enabledAddrRecordTypes(w.query.Resolver)
-	if w.key.service != "" {
-		qtypes = []uint16{dns.TypeSRV}
-	}
-	for _, qtype := range qtypes {
-		if e := w.cache[question{w.name(), qtype}]; e.err == nil && !e.answer.isEmpty() {
-			return PartialFailure
-		}
-	}
-	return TotalFailure
-}
-
-// cachedAddrs returns the cached addresses of a name and the error of its last lookup.
-func (w *watcher) cachedAddrs(name string) (addrs []netip.Addr, err error) {
-	for _, qtype := range enabledAddrRecordTypes(w.query.Resolver) {
-		e := w.cache[question{name, qtype}]
-		addrs = append(addrs, e.answer.addrs...)
-		if e.err != nil {
-			err = e.err
-		}
-	}
-	if len(addrs) == 0 && err == nil {
-		err = errNotFound
-	}
-	return normalizeAddrs(addrs), err
-}
-
-// errNotFound means that the name servers report no such name or no addresses. All other errors are failures to get an
-// answer.
-var errNotFound = &Error{Code: NotFound}
-
-// lookupErrorSummary collects the errors for a name and its SRV targets.
-type lookupErrorSummary struct {
-	firstErr     error
-	numOtherErrs int
-	lookupFailed bool // some DNS query failed with an error other than "not found"
-}
-
-func (s *lookupErrorSummary) add(target string, err error) {
-	if err == nil {
-		return
-	}
-	s.lookupFailed = s.lookupFailed || err != error(errNotFound)
-	if s.firstErr != nil {
-		s.numOtherErrs++
-		return
-	}
-	s.firstErr = err
-	if target != "" {
-		s.firstErr = fmt.Errorf("SRV target %s: %w", strings.TrimSuffix(target, "."), err)
-	}
-}
-
-func (s *lookupErrorSummary) err() error {
-	if s.numOtherErrs == 0 {
-		return s.firstErr
-	}
-	return fmt.Errorf("%w, and %d more lookups failed", s.firstErr, s.numOtherErrs)
+// retryDelay returns the backoff after a number of consecutive failures.
+func retryDelay(failures int) time.Duration {
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: 0.5}
+	return max(backoff.Delay(failures), minRefreshInterval)
 }

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miekg/dns"
-
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/program"
@@ -64,7 +62,7 @@ func TestConsulDNSGivesAllInstances(t *testing.T) {
 	for _, question := range []config.Question{{Host: "service.consul", Service: "web"}, {Host: "web.service.consul"}} {
 		sizes := make(chan int, 100)
 		stop := New().Watch(config.Query{Question: question, Resolver: resolver, Timeout: time.Minute}, func(u WatchUpdate) {
-			sizes <- numStoredRecords(u.Records, dns.TypeA)
+			sizes <- numAddrs(u)
 		})
 		deadline := time.After(time.Minute)
 		for n := 0; n != instances; {

@@ -21,22 +21,33 @@
 //
 // [Resolver] queries the name servers of a `resolver` directive. It is weir's only DNS client.
 //
-// [Resolver.Lookup] serves requests whose upstream is named by variables. Answers are cached for their TTL, or for
-// `valid`, and are never served stale. Concurrent lookups of one name share a single resolution, which is canceled when
-// its last caller leaves.
+// [Resolver.Lookup] serves requests whose upstream is named by variables. Answers are never served stale. Concurrent lookups of one
+// name share a single resolution, which is canceled when its last caller leaves.
 //
 // [Resolver.Watch] keeps the servers of an upstream up to date. It re-resolves a name, or the SRV records of a service
 // and their targets, whenever the cached records expire, and reports changes. On failure the previous answer stays in
 // effect. Answers are sorted, deduplicated and capped, so that all watchers of a name get the same servers in the same
 // order, regardless of the order in the response.
 //
-// A lookup queries A and AAAA records concurrently. Each query is sent over UDP, and retried over TCP if the response
-// is truncated. The first name server is chosen round-robin. If it fails, refuses or times out, the next one is tried,
-// in repeated rounds, until one answers or no caller is waiting. Packets that do not match the query (wrong ID, wrong
-// name, garbage) are ignored, so that stray or spoofed packets cannot abort a lookup.
+// Both follow the same rules:
 //
-// resolver.go caches and shares lookups for requests. watch.go watches names for upstreams, using cache.go. lookup.go
-// handles retries and timeouts, server.go orders the name servers, and stats.go keeps statistics. answer.go and srv.go
-// parse responses. partial.go completes answers that a name server has cut without saying so, and unanswered.go keeps the
-// servers of failed lookups. Of these, only exchange.go uses the network.
+//  1. `valid` replaces the TTL of a positive answer, and caps that of a negative one (answer.go).
+//  2. An answer is used when it arrives, after a moment's wait for those that were asked for with it (families.go, watch.go).
+//  3. A retry does not end the attempt before it (lookup.go), and no answer replaces that of a later query (cache.go, lookupcache.go).
+//  4. Only an answer changes the servers. A referral is none, and a truncated one removes none (answer.go).
+//  5. A server that cannot be reached, or a reload, causes lookups whatever the TTL (recheck.go).
+//
+// Each attempt is sent over UDP, and again over TCP if the response is truncated. Packets that do not match the query (wrong ID, wrong
+// name, garbage) are ignored, so that stray or spoofed packets cannot abort a lookup. Only exchange.go uses the network. server.go orders
+// the name servers, limit.go bounds rates and sockets, and stats.go keeps statistics.
+//
+// A watch is an event loop, in watch.go:
+//
+//	cache.go       the answer to each question, and when it expires
+//	window.go      sends the queries, a few at a time
+//	update.go      turns the answers into an update; unanswered.go keeps the servers of those that are missing
+//	refresh.go     the requests of other goroutines; freshness.go tells the cluster how current an update is
+//	search.go      search domains
+//	partial.go     completes answers that a name server has cut without saying so
+//	rotation.go    detects answers that are a changing subset of the servers
 package discovery

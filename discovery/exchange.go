@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/miekg/dns"
@@ -11,6 +12,8 @@ import (
 
 // ednsUDPSize is the advertised EDNS UDP payload size. It avoids fragmentation on all common paths.
 const ednsUDPSize = 1232
+
+var errNoResponse = errors.New("timed out waiting for a DNS response")
 
 // queryServer sends one query to one name server over UDP, and retries over TCP if the response is truncated. If the
 // server does not support EDNS, it retries without.
@@ -46,7 +49,7 @@ func (r *Resolver) roundTrip(ctx context.Context, network, server string, q *dns
 		if err != nil && !errors.Is(err, dns.ErrShortRead) {
 			return nil, readError(ctx, err, ignored)
 		}
-		if m, ok := parseResponse(q, packet); ok && !(m.Truncated && network == "tcp") {
+		if m, ok := parseResponse(q, packet); ok {
 			return m, nil
 		}
 	}
@@ -59,9 +62,9 @@ func readError(ctx context.Context, err error, ignored int) error {
 	case ctx.Err() == nil:
 		return err
 	case ignored > 0:
-		return fmt.Errorf("timed out waiting for a DNS response; ignored %d invalid packets", ignored)
+		return fmt.Errorf("%w; ignored %d invalid packets", errNoResponse, ignored)
 	}
-	return errors.New("timed out waiting for a DNS response")
+	return errNoResponse
 }
 
 // parseResponse parses a packet and reports whether it is a response to q. A truncated response need not parse
@@ -70,4 +73,11 @@ func parseResponse(q *dns.Msg, packet []byte) (*dns.Msg, bool) {
 	m := &dns.Msg{}
 	err := m.Unpack(packet)
 	return m, isResponseTo(q, m) && (err == nil || m.Truncated)
+}
+
+// probeRoute reports whether this machine has a route to an address. Connecting a UDP socket sends nothing.
+func (r *Resolver) probeRoute(ctx context.Context, to netip.Addr) bool {
+	const discardPort = 9
+	c, err := r.host.Dial(ctx, "udp", netip.AddrPortFrom(to, discardPort).String())
+	return err == nil && c.Close() == nil
 }

@@ -1,17 +1,14 @@
 package discovery
 
 import (
-	"context"
-	"sync"
+	"slices"
 	"time"
-
-	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
 )
 
-// stallTimeout is how long a lookup may go without any response before it counts as stalled. It allows for one lost packet.
-const stallTimeout = initialQueryTimeout + 500*time.Millisecond
+// stallTimeout is how much longer than the previous one a query may take before it is overdue. It allows for one lost packet.
+const stallTimeout = initialRetryInterval + 500*time.Millisecond
 
 // Freshness tells how far the last update of a DNS watch can be trusted.
 type Freshness struct {
@@ -23,36 +20,13 @@ type Freshness struct {
 
 // Freshness returns the freshness of the last update that the watch of q has delivered, or the zero value if there is no watch.
 func (r *Resolver) Freshness(q config.Query) Freshness {
-	name, _ := queryName(q.Question) // an invalid name has no watch
-	p, ok := r.progress.find(newWatchKey(name, q))
+	p, ok := r.progressOf(q)
 	if !ok {
 		return Freshness{}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Freshness{QueriedAt: p.queriedAt, IsStalled: p.numExpected > 0 && time.Since(p.lastProgressAt) >= stallTimeout}
-}
-
-// watchProgress is the part of a watcher that other goroutines use.
-type watchProgress struct {
-	refreshRequested signal
-
-	mu             sync.Mutex
-	queriedAt      time.Time
-	numExpected    int       // the running queries and searches that did not fail last time
-	lastProgressAt time.Time // when one of them began, or the last response arrived
-}
-
-func newWatchProgress(context.Context) *watchProgress {
-	return &watchProgress{refreshRequested: newSignal()}
-}
-
-// addExpected notes the start (1) or the end (-1) of a query or search that should get a response.
-func (p *watchProgress) addExpected(n int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.numExpected += n
-	p.lastProgressAt = time.Now()
+	return Freshness{QueriedAt: p.queriedAt, IsStalled: !p.stalledAt.IsZero() && !time.Now().Before(p.stalledAt)}
 }
 
 // setQueriedAt must follow the publication of the update that it describes.
@@ -62,23 +36,58 @@ func (p *watchProgress) setQueriedAt(t time.Time) {
 	p.queriedAt = t
 }
 
-func (p *watchProgress) noteResponse() {
+func (p *watchProgress) setStalledAt(t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lastProgressAt = time.Now()
+	p.stalledAt = t
 }
 
-// newLookup returns a lookup whose responses count as progress.
-func (w *watcher) newLookup() *lookup {
-	l := w.resolver.newLookup(w.query.Resolver)
-	l.exchange = w.exchange
-	return l
-}
+func (e *watchCacheEntry) overdueAt() time.Time { return e.runningSince.Add(stallTimeout + e.latency) }
 
-func (w *watcher) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-	m, err := w.resolver.exchange(ctx, server, q)
-	if err == nil {
-		w.progress.noteResponse()
+// checkOverdue notes that the queries of e are overdue, or has the watcher wake up when they will be.
+func (w *watcher) checkOverdue(e *watchCacheEntry) {
+	switch {
+	case e.numRunning == 0 || !e.isAnswered():
+	case time.Now().Before(e.overdueAt()):
+		w.wakeAt = earliest(w.wakeAt, e.overdueAt())
+	default:
+		e.isOverdue = true
+		w.noteResult()
 	}
-	return m, err
+}
+
+// ownEntries returns the entries of the watched name itself, as opposed to those of SRV targets.
+func (w *watcher) ownEntries() []*watchCacheEntry {
+	if srv := w.srvEntry(); srv != nil {
+		return []*watchCacheEntry{srv}
+	}
+	return w.addrEntries()
+}
+
+// stalledAt returns when all queries for the watched name that did not fail last time will be overdue, or zero.
+func (w *watcher) stalledAt() (at time.Time) {
+	for _, e := range w.ownEntries() {
+		switch {
+		case e.err != nil:
+		case e.numRunning == 0:
+			return time.Time{}
+		default:
+			at = latest(at, e.overdueAt())
+		}
+	}
+	return at
+}
+
+// queriedAt returns Freshness.QueriedAt for the cache, unless the watched name itself has no current answer.
+func (w *watcher) queriedAt() (at time.Time, ok bool) {
+	at = time.Now()
+	if w.key.search != "" && w.search.Err == nil && !w.search.isOverdue() {
+		at = w.search.askedAt
+	}
+	for _, e := range w.cache {
+		if e.isAnswered() {
+			at = earliest(at, e.askedAt)
+		}
+	}
+	return at, slices.ContainsFunc(w.ownEntries(), (*watchCacheEntry).isAnswered)
 }

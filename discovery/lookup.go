@@ -4,98 +4,50 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net/netip"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/miekg/dns"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
-	initialQueryTimeout = 2 * time.Second // timeout for each name server in the first round of queries
-	maxQueryTimeout     = 5 * time.Second // the per-server timeout doubles with each round of queries, up to this limit
+	initialRetryInterval = 2 * time.Second // the time between two attempts in the first round of a query
+	maxRetryInterval     = 5 * time.Second // that time doubles with each round, up to this limit
 
-	// minQueryRoundInterval is the minimum duration of a round of queries. It prevents a busy loop when unreachable servers
+	// minQueryRoundInterval is the minimum duration of a round of attempts. It prevents a busy loop when unreachable servers
 	// fail immediately.
 	minQueryRoundInterval = time.Second
 )
 
+// exchangeFunc sends a query to one name server, and waits for the response until ctx is done.
+type exchangeFunc func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error)
+
 // lookup holds the settings and state for resolving one DNS name.
 type lookup struct {
-	nameServers    []string // name servers, in query order
-	queryTypes     []uint16 // A, AAAA or both
-	exchange       func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error)
-	serverSelector *nameServerSelector
-	counters       *statusZoneCounters // DNS statistics; nil if the resolver has no status_zone
+	resolver    *Resolver
+	conf        *config.Resolver
+	nameServers []string // in query order
+	exchange    exchangeFunc
+	counters    *statusZoneCounters // DNS statistics; nil if the resolver has no status_zone
 
 	mu      sync.Mutex
 	lastErr error
 }
 
-// lookupResult is the outcome of a lookup, or of one address family.
-type lookupResult struct {
-	addrs               []netip.Addr // sorted and deduplicated
-	ttl                 time.Duration
-	oneAddrFamilyFailed bool // the A or the AAAA query failed, so addresses may be missing
-	err                 error
-}
-
-// run resolves name, retrying until there is an answer or ctx is done.
-func (l *lookup) run(ctx context.Context, name string) lookupResult {
-	parts := make([]lookupResult, len(l.queryTypes))
-	var wg task.Group
-	for i, qtype := range l.queryTypes {
-		wg.Go(func() { parts[i] = l.resolveFamily(ctx, name, qtype) })
+// newLookup returns a lookup that uses the name servers of conf.
+func (r *Resolver) newLookup(conf *config.Resolver) *lookup {
+	return &lookup{
+		resolver:    r,
+		conf:        conf,
+		nameServers: r.serverSelector.queryOrder(conf.Servers),
+		exchange:    r.exchange,
+		counters:    r.statusZones.get(conf.StatusZone),
 	}
-	wg.Wait()
-	return mergeResults(parts)
-}
-
-// mergeResults combines the address families. If one failed, the other's addresses are used with a short TTL. If
-// neither has addresses, a failure takes precedence over NotFound.
-func mergeResults(parts []lookupResult) lookupResult {
-	merged := lookupResult{ttl: maxTTL}
-	var failed error
-	for _, p := range parts {
-		merged.addrs = append(merged.addrs, p.addrs...)
-		if p.err != nil {
-			failed = p.err
-			merged.oneAddrFamilyFailed = true
-		}
-		if p.err != nil || len(p.addrs) > 0 {
-			merged.ttl = min(merged.ttl, p.ttl)
-		}
-	}
-	if len(merged.addrs) > 0 {
-		// Sort, so that the result does not depend on the order of arrival.
-		slices.SortFunc(merged.addrs, netip.Addr.Compare)
-		merged.addrs = slices.Compact(merged.addrs)
-		return merged
-	}
-	merged.err = failed
-	if failed == nil {
-		merged.err = &Error{Code: NotFound}
-		for _, p := range parts {
-			merged.ttl = min(merged.ttl, p.ttl)
-		}
-	}
-	return merged
-}
-
-// resolveFamily resolves the addresses of one family.
-func (l *lookup) resolveFamily(ctx context.Context, name string, qtype uint16) lookupResult {
-	a, err := l.resolve(ctx, name, qtype)
-	if err != nil {
-		return lookupResult{err: err, ttl: failureCacheTTL}
-	}
-	return lookupResult{addrs: a.addrs, ttl: a.ttl}
 }
 
 // resolve returns the records of one type, following CNAMEs.
@@ -122,47 +74,134 @@ func (l *lookup) resolve(ctx context.Context, name string, qtype uint16) (dnsAns
 
 var errCNAMEChain = errors.New("CNAME chain too long")
 
-// query sends a DNS query to each name server in turn, in repeated rounds. It stops when a server answers, a round
-// yields an error response code, or ctx is done.
+// query sends a DNS query to each name server in turn, in repeated rounds, and returns the first answer to any of these attempts. It
+// gives up when ctx is done, or after a round in which a server has responded without an answer.
 func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.Msg, err error) {
 	l.counters.countRequest(qtype)
-	defer func() { l.counters.countResponse(m, err) }()
-	backoff := retry.Backoff{Min: initialQueryTimeout, Max: maxQueryTimeout}
-	for timeout := backoff.Min; ; timeout = backoff.Next(timeout) {
-		began := time.Now()
-		m, rcodeErr := l.queryRound(ctx, newQuery(name, qtype, 0), timeout)
-		if m != nil || rcodeErr != nil {
-			return m, rcodeErr
+	attemptCtx, cancel := context.WithCancel(ctx)
+	q := &runningQuery{lookup: l, question: question{name, qtype}, ended: make(chan *attempt)}
+	q.run(attemptCtx)
+	cancel()
+	q.attempts.Wait()
+	switch {
+	case q.answer != nil:
+	case q.responseErr != nil:
+		err = q.responseErr
+	default:
+		err = l.contextError(ctx)
+	}
+	l.counters.countResponse(q.answer, err)
+	return q.answer, err
+}
+
+// runningQuery holds the attempts of one call of lookup.query.
+type runningQuery struct {
+	*lookup
+	question
+	attempts task.Group
+	ended    chan *attempt
+	numOpen  int
+
+	answer      *dns.Msg
+	responseErr error // why the last response was no answer
+}
+
+// attempt is a query to one name server.
+type attempt struct {
+	server   string
+	cancel   context.CancelFunc
+	hasEnded bool
+
+	response *dns.Msg // nil if there is none; may be read once runningQuery.ended has delivered the attempt
+}
+
+func (q *runningQuery) run(ctx context.Context) {
+	backoff := retry.Backoff{Min: initialRetryInterval, Max: maxRetryInterval}
+	var overdue []*attempt
+	defer func() {
+		for range overdue {
+			q.resolver.overdueAttempts.release()
 		}
-		tick.Sleep(ctx, minQueryRoundInterval-time.Since(began))
-		if ctx.Err() != nil {
-			return nil, l.contextError(ctx)
+	}()
+	for interval := backoff.Min; ; interval = backoff.Next(interval) {
+		began := time.Now()
+		for _, server := range q.nameServers {
+			a := q.send(ctx, server)
+			if !q.await(ctx, interval, func() bool { return a.hasEnded }) {
+				return
+			}
+			if a.hasEnded {
+				continue
+			}
+			q.recordError(server, errNoResponse)
+			q.resolver.serverSelector.recordResult(server, false)
+			if q.resolver.overdueAttempts.acquire() {
+				overdue = append(overdue, a)
+			} else {
+				a.cancel()
+			}
+		}
+		if q.responseErr != nil { // a slower server may still have the answer
+			q.await(ctx, maxRetryInterval-initialRetryInterval, func() bool { return q.numOpen == 0 })
+			return
+		}
+		if !q.await(ctx, minQueryRoundInterval-time.Since(began), func() bool { return false }) {
+			return
 		}
 	}
 }
 
-// queryRound tries each server once. It returns nil, nil if none responded.
-func (l *lookup) queryRound(ctx context.Context, q *dns.Msg, timeout time.Duration) (*dns.Msg, error) {
-	var rcodeErr error
-	for _, server := range l.nameServers {
-		q.Id = uint16(rand.Uint32())
-		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
-		m, err := l.exchange(attemptCtx, server, q)
-		cancel()
-		l.recordError(server, err)
-		if ctx.Err() != nil {
-			return nil, l.contextError(ctx)
+// send begins an attempt, which lasts until ctx is done.
+func (q *runningQuery) send(ctx context.Context, server string) *attempt {
+	exchangeCtx, cancel := context.WithCancel(ctx)
+	a := &attempt{server: server, cancel: cancel}
+	q.numOpen++
+	q.attempts.Go(func() {
+		defer cancel()
+		m, err := q.exchange(exchangeCtx, server, newQuery(q.name, q.qtype, dns.Id()))
+		q.recordError(server, err)
+		if err == nil {
+			a.response = m
 		}
-		l.serverSelector.recordResult(server, err == nil)
-		switch {
-		case err != nil:
-		case m.Rcode == dns.RcodeSuccess, m.Rcode == dns.RcodeNameError:
-			return m, nil
-		default:
-			rcodeErr = &Error{Code: ErrorCode(m.Rcode), Cause: fmt.Errorf("name server %s: %s", server, dns.RcodeToString[m.Rcode])}
+		select {
+		case q.ended <- a:
+		case <-ctx.Done():
+		}
+	})
+	return a
+}
+
+// await collects the ended attempts until isDone reports true, or for at most limit. It reports whether the query goes on.
+func (q *runningQuery) await(ctx context.Context, limit time.Duration, isDone func() bool) bool {
+	timeout := time.After(limit)
+	for q.answer == nil && !isDone() {
+		select {
+		case a := <-q.ended:
+			if ctx.Err() != nil { // which is not the server's fault
+				return false
+			}
+			q.collect(a)
+		case <-timeout:
+			return ctx.Err() == nil
+		case <-ctx.Done():
+			return false
 		}
 	}
-	return nil, rcodeErr
+	return q.answer == nil
+}
+
+func (q *runningQuery) collect(a *attempt) {
+	a.hasEnded = true
+	q.numOpen--
+	q.resolver.serverSelector.recordResult(a.server, a.response != nil)
+	if a.response == nil {
+		return
+	}
+	if code, err := checkResponse(a.response, q.question); err != nil {
+		q.responseErr = &Error{Code: code, Cause: fmt.Errorf("name server %s: %w", a.server, err)}
+		return
+	}
+	q.answer = a.response
 }
 
 // contextError returns the lookup's error once ctx is done: TimedOut if its deadline passed, and otherwise the cause of

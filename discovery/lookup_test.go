@@ -147,8 +147,8 @@ func TestUnreachable(t *testing.T) {
 			t.Errorf("got %d queries, want 8", len(f.queried))
 		}
 		synctest.Wait()
-		if len(r.lookupCache) != 0 {
-			t.Errorf("a canceled lookup is cached: %v", r.lookupCache)
+		if len(r.lookupCache.entries) != 0 {
+			t.Errorf("a canceled lookup is cached: %v", r.lookupCache.entries)
 		}
 	})
 }
@@ -214,7 +214,7 @@ func TestCacheIsBounded(t *testing.T) {
 		for i := range maxCacheEntries + 100 {
 			_, _ = r.Lookup(t.Context(), fmt.Sprintf("n%d.example", i), conf) // none of them exists
 		}
-		if n := len(r.lookupCache); n > maxCacheEntries {
+		if n := len(r.lookupCache.entries); n > maxCacheEntries {
 			t.Errorf("%d names are cached, want at most maxCacheEntries", n)
 		}
 	})
@@ -245,7 +245,11 @@ func FuzzResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		for _, qtype := range []uint16{dns.TypeA, dns.TypeSRV} {
 			if m, ok := parseResponse(newQuery("a.example.", qtype, 7), packet); ok {
-				checkAnswer(t, parseAnswer(m, "a.example.", qtype), qtype)
+				a := parseAnswer(m, "a.example.", qtype)
+				checkAnswer(t, a, qtype)
+				if _, err := checkResponse(m, question{"a.example.", qtype}); err == nil && a.isTruncated && len(m.Answer) == 0 {
+					t.Error("a truncated response counts as a negative answer")
+				}
 			}
 		}
 	})

@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -10,8 +9,6 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
-
-	"github.com/weir-lb/weir/config"
 )
 
 // Consul drops the records that do not fit into a UDP packet, and by default does not mark the response as truncated. A watch therefore
@@ -63,68 +60,49 @@ func (s *tcpSupport) set(server string, state tcpState) {
 	s.byServer[server] = state
 }
 
-// answerHistory is what a watch knows about earlier answers to one query.
-type answerHistory struct {
-	hasAnswer  bool
-	numStored  int // the records of an earlier process or another node; they count until hasAnswer is set
-	partialLen int // the number of records in the last UDP answer, if TCP had more; otherwise 0
-}
-
-// numStoredRecords returns how many records of a type stored holds.
-func numStoredRecords(stored []config.Record, qtype uint16) (n int) {
-	if qtype == dns.TypeSRV {
-		return len(stored)
+// exchangeWhole returns the exchangeFunc for one query of e. It repeats the query over TCP if the answer may be partial. e.partialLen is
+// the number of records in the last UDP answer if TCP had more, and otherwise 0.
+func (w *watcher) exchangeWhole(e *watchCacheEntry) exchangeFunc {
+	before := e.answer
+	numStored := 0
+	if e.answerSeq == 0 && (e.qtype == dns.TypeSRV || w.key.service == "") {
+		numStored = new(w.knownAnswer(e)).len()
 	}
-	for _, r := range stored {
-		for _, addr := range r.Addrs {
-			if addr.Is6() == (qtype == dns.TypeAAAA) {
-				n++
+	return func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+		began := time.Now()
+		m, err := w.resolver.exchange(ctx, server, q)
+		if err != nil || m.Rcode != dns.RcodeSuccess || m.Truncated { // a truncated response has come over TCP already
+			return m, err
+		}
+		answer := answerTo(q, m)
+		n := answer.len()
+		partialLen := int(e.partialLen.Load())
+		var whole *dns.Msg
+		switch {
+		case n == 0:
+			return m, nil
+		case partialLen > 0 && (n >= partialLen || isNearlyFull(m)):
+			whole, err = w.resolver.queryOverTCP(ctx, server, q)
+			if err != nil {
+				return nil, fmt.Errorf("the answer over UDP is incomplete, and TCP fails: %w", err)
 			}
+		case n < numStored:
+			whole = w.tryTCP(ctx, server, q, tcpWait)
+		case isNearlyFull(m), answer.isOtherSampleOf(&before):
+			whole = w.tryTCP(ctx, server, q, firstTCPWait+tcpWaitRoundTrips*time.Since(began))
 		}
-	}
-	return n
-}
-
-// exchangeWhole sends a query for e, and repeats it over TCP if the answer may be partial.
-func (w *watcher) exchangeWhole(ctx context.Context, e *watchCacheEntry, server string, q *dns.Msg) (*dns.Msg, error) {
-	began := time.Now()
-	m, err := w.exchange(ctx, server, q)
-	if err != nil || m.Rcode != dns.RcodeSuccess {
-		return m, err
-	}
-	answer := answerTo(q, m)
-	n := answer.len()
-	h := &e.history
-	losesStored := !h.hasAnswer && n < h.numStored
-	isKnownPartial := h.partialLen > 0 && (n >= h.partialLen || isNearlyFull(m))
-	var whole *dns.Msg
-	switch {
-	case n == 0:
-	case isKnownPartial:
-		whole, err = w.resolver.queryOverTCP(ctx, server, q)
-		if err != nil {
-			return nil, fmt.Errorf("the answer over UDP is incomplete, and TCP fails: %w", err)
+		if whole != nil && answerTo(q, whole).len() > n {
+			e.partialLen.Store(int32(n))
+			return whole, nil
 		}
-	case losesStored:
-		whole = w.tryTCP(ctx, server, q, tcpWait)
-	case isNearlyFull(m), answer.isOtherSampleOf(&e.answer):
-		whole = w.tryTCP(ctx, server, q, firstTCPWait+tcpWaitRoundTrips*time.Since(began))
+		e.partialLen.Store(0)
+		return m, nil
 	}
-	if n > 0 {
-		h.partialLen = 0
-	}
-	if whole != nil && answerTo(q, whole).len() > n {
-		h.partialLen = n
-		return whole, nil
-	}
-	return m, nil
 }
 
 func answerTo(q, m *dns.Msg) *dnsAnswer {
 	return new(parseAnswer(m, q.Question[0].Name, q.Question[0].Qtype))
 }
-
-func (a *dnsAnswer) len() int { return len(a.addrs) + len(a.srvTargets) }
 
 // isOtherSampleOf reports whether a lacks a record of before without being shorter, as two random subsets of one pool do.
 func (a *dnsAnswer) isOtherSampleOf(before *dnsAnswer) bool {
@@ -162,14 +140,14 @@ func isNearlyFull(m *dns.Msg) bool {
 	return false
 }
 
-// queryOverTCP returns a server's answer over TCP. A response code other than success and NXDOMAIN is an error.
+// queryOverTCP returns a server's answer over TCP. A response that is no answer is an error.
 func (r *Resolver) queryOverTCP(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
 	m, err := r.exchangeTCP(ctx, server, q)
 	if err != nil {
 		return nil, err
 	}
-	if m.Rcode != dns.RcodeSuccess && m.Rcode != dns.RcodeNameError {
-		return nil, errors.New(dns.RcodeToString[m.Rcode])
+	if _, err := checkResponse(m, question{q.Question[0].Name, q.Question[0].Qtype}); err != nil {
+		return nil, err
 	}
 	r.tcpSupport.set(server, tcpState{hasAnswered: true})
 	return m, nil
@@ -186,8 +164,8 @@ func (w *watcher) tryTCP(ctx context.Context, server string, q *dns.Msg, wait ti
 	gaveUp := make(chan struct{})
 	defer close(gaveUp)
 	q = q.Copy()
-	go r.tasks.Do("DNS lookup", func() {
-		ctx, cancel := context.WithTimeout(w.lifetime, maxQueryTimeout)
+	go r.tasks.Do(lookupTask, func() {
+		ctx, cancel := context.WithTimeout(w.lifetime, maxRetryInterval)
 		defer cancel()
 		m, err := r.queryOverTCP(ctx, server, q)
 		select {
@@ -195,7 +173,7 @@ func (w *watcher) tryTCP(ctx context.Context, server string, q *dns.Msg, wait ti
 		case <-gaveUp:
 			if err == nil {
 				r.tcpSupport.set(server, tcpState{hasAnswered: true}) // the caller may have overwritten it
-				w.progress.refreshRequested.notify()
+				w.progress.requestRefresh()
 			}
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -100,10 +99,17 @@ func (s *cuttingServer) watch(t *testing.T, service string, stored ...config.Rec
 	}
 	t.Cleanup(r.Watch(q, func(u WatchUpdate) {
 		s.change(func() {
-			s.sizes = append(s.sizes, numStoredRecords(u.Records, dns.TypeA))
+			s.sizes = append(s.sizes, numAddrs(u))
 			s.err = u.Err
 		})
 	}))
+}
+
+func numAddrs(u WatchUpdate) (n int) {
+	for _, r := range u.Records {
+		n += len(r.Addrs)
+	}
+	return n
 }
 
 // after returns the sizes of the updates within some time.
@@ -134,7 +140,7 @@ func TestNearlyFullAnswerIsCompletedOverTCP(t *testing.T) {
 			s.change(func() { s.end = 99 })
 			s.expect(t, 2*time.Second, 99)
 			s.change(func() { s.tcp = "refuse" })
-			s.expect(t, 7*time.Second, 99)
+			s.expect(t, 7*time.Second, 99, 99) // an update for the missing answers precedes the one for the timeout
 			if s.err == nil {
 				t.Error("the failure is not reported")
 			}
@@ -164,7 +170,7 @@ func TestAnswerShorterThanStoredIsCompletedOverTCP(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &cuttingServer{end: 10, udpLimit: 3, tcp: "slow"}
-		s.watch(t, "", config.Record{Addrs: slices.Repeat([]netip.Addr{netip.MustParseAddr("10.0.0.1")}, 10)})
+		s.watch(t, "", config.Record{Addrs: answerOf("abcdefghij").addrs})
 		s.expect(t, 3*time.Second, 10)
 	})
 }

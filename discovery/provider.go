@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/task"
@@ -28,9 +29,12 @@ type WatchUpdate struct {
 	Err error
 	// Failure is how much of the last lookup failed. A nonexistent DNS name is not a failure.
 	Failure FailureExtent
-	// Unanswered lists the DNS queries whose failure is the cause of a PartialFailure. Their addresses in Records are outdated or missing;
-	// see KeepUnanswered.
+	// Unanswered lists the DNS queries that have failed, are overdue, or have had no answer yet. Their addresses in Records are outdated or
+	// missing; see KeepUnanswered.
 	Unanswered []AddressQuery
+	// KeepOmitted is not 0 if Records has changed only because DNS lists a rotating part of the servers. A server that it omits may then
+	// still exist, and should keep its sticky clients for that long.
+	KeepOmitted time.Duration
 	// Search describes how the name was found, if it has search domains.
 	Search SearchResult
 
@@ -49,6 +53,9 @@ const (
 
 // IsResolved reports whether the update has records, or confirms that there are none.
 func (u *WatchUpdate) IsResolved() bool { return len(u.Records) > 0 || u.NameNotFound }
+
+// AwaitsAnswers reports whether some DNS queries are still running, although none has failed.
+func (u *WatchUpdate) AwaitsAnswers() bool { return u.Failure == NoFailure && len(u.Unanswered) > 0 }
 
 func (u *WatchUpdate) equal(o *WatchUpdate) bool {
 	hasSameFailure := u.Failure == o.Failure && sameError(u.Err, o.Err) && slices.Equal(u.Unanswered, o.Unanswered)

@@ -61,7 +61,7 @@ func TestFreshnessFollowsLookups(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		check("10.0.0.2", 0, 0, false)
-		check("10.0.0.3", recheckDelay, 0, false)
+		check("10.0.0.3", confirmationDelay, 0, false)
 		check("10.0.0.3", time.Second/2, time.Second/2, false) // a second change does not shorten the pause again
 		time.Sleep(time.Second / 2)
 		synctest.Wait()

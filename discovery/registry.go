@@ -239,16 +239,11 @@ func (w *registryWatch) storedEndpoints() (list []endpoint) {
 }
 
 // rateLimiter is a token bucket of maxPublishBurst tokens. The zero value is full.
-type rateLimiter struct{ bucketFullAt time.Time }
+type rateLimiter struct{ tokens tokenBucket }
 
 // reserve takes a token that comes back after interval, and returns how long to wait before using it.
 func (l *rateLimiter) reserve(interval time.Duration) time.Duration {
-	now := time.Now()
-	if l.bucketFullAt.Before(now) {
-		l.bucketFullAt = now
-	}
-	l.bucketFullAt = l.bucketFullAt.Add(interval)
-	return max(0, l.bucketFullAt.Sub(now)-maxPublishBurst*interval)
+	return l.tokens.reserve(rate{interval: interval, burst: maxPublishBurst})
 }
 
 // signal wakes one goroutine. Notifications that it has not received yet count as one.

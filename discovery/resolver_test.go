@@ -97,6 +97,12 @@ func TestLookup(t *testing.T) {
 			"b.example. 60 IN A 10.6.6.6", "a.example. 60 IN A 10.0.0.1",
 		}}}, "", config.Resolver{}, "10.0.0.1"},
 		{"cut short", script{"A": {Truncated: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}}, "", config.Resolver{}, "10.0.0.1"},
+		{"cut short over TCP too", script{"A": {Truncated: true, TruncatedOverTCP: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}},
+			"", config.Resolver{}, "10.0.0.1"},
+		{"referral", script{"A": {Authority: []string{"a.example. 60 IN NS ns.example."}}}, "", config.Resolver{}, "2: Server failure"},
+		{"no addresses, with name servers", script{"A": {Authority: []string{
+			"example. 60 IN NS ns.example.", "example. 60 IN SOA ns.example. mail.example. 1 2 3 4 5",
+		}}}, "", config.Resolver{}, "3: Host not found"},
 		{"no EDNS", script{"A": {NoEDNS: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}}, "", config.Resolver{}, "10.0.0.1"},
 		{"aliases in one answer", script{"A": {Records: cnameChain(3)}}, "c0.example", config.Resolver{}, "10.0.0.1"},
 		{"CNAME chain too long", script{"A": {Records: cnameChain(300)}}, "c0.example", config.Resolver{NoIPv6: true}, "3: Host not found"},

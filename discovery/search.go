@@ -5,9 +5,13 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 )
+
+// searchDomainTimeout limits the lookup of a name in one search domain.
+const searchDomainTimeout = 5 * time.Second
 
 // withSearch returns k with the search domains that apply to host.
 func (k cacheKey) withSearch(host string, conf *config.Resolver) cacheKey {
@@ -46,10 +50,8 @@ type SearchResult struct {
 func (l *lookup) search(ctx context.Context, k cacheKey, foundBefore ...string) (search SearchResult, result lookupResult) {
 	search.Key = k.searchKey()
 	for _, name := range k.candidates() {
-		attemptCtx, cancel := context.WithTimeout(ctx, maxQueryTimeout)
-		got := l.run(attemptCtx, name)
-		cancel()
-		hasFailed := got.err != nil && got.oneAddrFamilyFailed
+		got := l.resolveAddrs(ctx, name, searchDomainTimeout)
+		hasFailed := got.err != nil && got.hasFailed
 		if got.err == nil || (hasFailed && slices.Contains(foundBefore, name)) {
 			search.FoundName = name
 			return search, got
@@ -61,7 +63,7 @@ func (l *lookup) search(ctx context.Context, k cacheKey, foundBefore ...string) 
 		if ctx.Err() != nil {
 			return search, got
 		}
-		if !result.oneAddrFamilyFailed {
+		if !result.hasFailed {
 			result = got
 		}
 	}
@@ -71,7 +73,7 @@ func (l *lookup) search(ctx context.Context, k cacheKey, foundBefore ...string) 
 // resolveOrSearch performs the queries of Lookup.
 func (r *Resolver) resolveOrSearch(ctx context.Context, l *lookup, k cacheKey) lookupResult {
 	if k.search == "" {
-		return l.run(ctx, k.host)
+		return l.resolveAddrs(ctx, k.host, 0)
 	}
 	search, got := l.search(ctx, k, r.FoundNames.lastLookup(k.searchKey()))
 	if got.err == nil {
@@ -83,24 +85,63 @@ func (r *Resolver) resolveOrSearch(ctx context.Context, l *lookup, k cacheKey) l
 // name returns the name whose records the watcher follows.
 func (w *watcher) name() string { return cmp.Or(w.search.FoundName, w.key.host) }
 
-// refreshSearch finds the search domain that has the watched name. If none has it, the previous one stays. It returns an error if
-// there is no previous one, and a failure leaves open whether the name exists.
-func (w *watcher) refreshSearch(ctx context.Context) error {
-	if w.key.search == "" {
-		return nil
+// watchSearch is the state of a watcher's searches. They run beside the queries for the name that was found last.
+type watchSearch struct {
+	SearchResult // its FoundName is the last one that was found
+	askedAt      time.Time
+	endedSeq     uint64 // see watcher.seq; 0 before the first result
+
+	isRunning    bool
+	runningSince time.Time
+	failures     int // in a row, while the search is open
+	retryAt      time.Time
+}
+
+// isOpen reports whether the name to follow is not known yet, or a failure leaves open whether it exists.
+func (s *watchSearch) isOpen(k *watchKey) bool {
+	return k.search != "" && s.FoundName == "" && (s.endedSeq == 0 || s.Err != nil)
+}
+
+func (s *watchSearch) isOverdue() bool {
+	return s.isRunning && time.Since(s.runningSince) >= stallTimeout
+}
+
+// searchIfDue looks for the search domain that has the watched name, if that is open or its addresses are being refreshed.
+func (w *watcher) searchIfDue(isRefreshing bool) {
+	s := &w.search
+	switch {
+	case w.key.search == "" || s.isRunning:
+		return
+	case s.isOpen(&w.key) && time.Now().Before(s.retryAt):
+		w.wakeAt = earliest(w.wakeAt, s.retryAt)
+		return
+	case !s.isOpen(&w.key) && !isRefreshing:
+		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, w.query.Timeout)
-	defer cancel()
-	if w.lastUpdate.Failure == NoFailure && w.search.Err == nil {
-		w.progress.addExpected(1)
-		defer w.progress.addExpected(-1)
+	s.isRunning = true
+	s.runningSince = time.Now()
+	w.numBusy++
+	foundBefore := []string{s.FoundName, w.resolver.FoundNames.Get(w.key.searchKey())}
+	result := SearchResult{Key: w.key.searchKey(), FoundName: cmp.Or(foundBefore...), Err: errPanicked}
+	work := func() {
+		ctx, cancel := context.WithTimeout(w.lifetime, w.query.Timeout)
+		defer cancel()
+		result, _ = w.resolver.newLookup(w.query.Resolver).search(ctx, w.key.cacheKey, foundBefore...)
+		result.FoundName = cmp.Or(result.FoundName, cmp.Or(foundBefore...)) // if no domain has the name, the previous one stays
 	}
-	remembered := w.resolver.FoundNames.Get(w.key.searchKey())
-	search, _ := w.newLookup().search(ctx, w.key.cacheKey, w.search.FoundName, remembered)
-	search.FoundName = cmp.Or(search.FoundName, w.search.FoundName, remembered)
-	w.search = search
-	if search.FoundName == "" {
-		return search.Err
+	w.inBackground(work, func() { w.endSearch(result) })
+}
+
+func (w *watcher) endSearch(result SearchResult) {
+	w.seq++
+	w.numBusy--
+	s := &w.search
+	*s = watchSearch{SearchResult: result, askedAt: s.runningSince, endedSeq: w.seq, failures: s.failures + 1}
+	if s.isOpen(&w.key) {
+		s.retryAt = time.Now().Add(retryDelay(s.failures))
+	} else {
+		s.failures = 0
 	}
-	return nil
+	w.queueIfDue(w.addrEntries(), time.Now()) // those of a new name, which needs no further search
+	w.noteResult()
 }

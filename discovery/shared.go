@@ -55,3 +55,13 @@ func (t *sharedTable[K, V]) release(key K, s *sharedValue[V]) {
 		delete(t.byKey, key)
 	}
 }
+
+// values returns all values that have a user.
+func (t *sharedTable[K, V]) values() (list []V) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.byKey {
+		list = append(list, s.value)
+	}
+	return list
+}

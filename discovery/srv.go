@@ -66,6 +66,7 @@ type question struct {
 // service with 100 targets then needs one query per refresh instead of 201.
 func additionalSectionAddrs(m *dns.Msg) map[question]dnsAnswer {
 	all := map[question]dnsAnswer{}
+	var last question
 	for _, rr := range m.Extra {
 		addr, ok := recordAddr(rr)
 		if h := rr.Header(); ok && h.Class == dns.ClassINET {
@@ -77,7 +78,11 @@ func additionalSectionAddrs(m *dns.Msg) map[question]dnsAnswer {
 			a.addrs = append(a.addrs, addr)
 			a.ttl = min(a.ttl, ttlDuration(h.Ttl))
 			all[k] = a
+			last = k
 		}
+	}
+	if m.Truncated { // perhaps among the addresses of one name
+		delete(all, last)
 	}
 	for k, a := range all {
 		a.addrs = normalizeAddrs(a.addrs)

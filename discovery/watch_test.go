@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -14,10 +15,12 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // fakeDNS simulates all name servers in fake time. It maps "NAME TYPE" to addresses or SRV data, one per line, or to
-// NXDOMAIN, SERVFAIL or silence. An empty value is NODATA, and unknown names do not exist.
+// NXDOMAIN, SERVFAIL, referral or silence. An empty value is NODATA, and unknown names do not exist. The prefix "TC " sets that bit, and
+// "after 3s " delays the response.
 type fakeDNS struct {
 	mu      sync.Mutex
 	answers map[string]string
@@ -26,6 +29,7 @@ type fakeDNS struct {
 	queries map[string]int // by "NAME TYPE"
 	order   []string       // the servers queried, in order
 	dead    string         // a server that never responds
+	hasSOA  bool           // negative answers may be cached for an hour
 }
 
 func newFakeDNS() *fakeDNS {
@@ -45,6 +49,7 @@ func (w *fakeDNS) set(changes ...string) {
 // serve makes w answer the queries of r. It refuses TCP.
 func (w *fakeDNS) serve(r *Resolver) {
 	r.exchange = w.exchange
+	r.hasRoute = func(context.Context, netip.Addr) bool { return true }
 	r.exchangeTCP = func(context.Context, string, *dns.Msg) (*dns.Msg, error) {
 		return nil, errors.New("connection refused")
 	}
@@ -62,9 +67,25 @@ func (w *fakeDNS) exchange(ctx context.Context, server string, q *dns.Msg) (*dns
 	if server == w.dead {
 		configured = "silence"
 	}
+	hasSOA := w.hasSOA
 	w.mu.Unlock()
 	m := (&dns.Msg{}).SetReply(q)
+	if rest, ok := strings.CutPrefix(configured, "after "); ok {
+		text, rest, _ := strings.Cut(rest, " ")
+		delay, err := time.ParseDuration(text)
+		if err != nil || !tick.Sleep(ctx, delay) {
+			return nil, errors.New("no answer")
+		}
+		configured = rest
+	}
+	configured, m.Truncated = strings.CutPrefix(configured, "TC ")
+	if hasSOA {
+		m.Ns = []dns.RR{record(". 3600 IN SOA ns. mail. 1 2 3 4 3600")}
+	}
 	switch {
+	case configured == "referral":
+		m.Ns = []dns.RR{record(name + " 60 IN NS ns.other.")}
+		return m, nil
 	case configured == "silence":
 		<-ctx.Done()
 		return nil, errors.New("no answer")
@@ -175,6 +196,19 @@ func TestWatch(t *testing.T) {
 		{"nothing known at first", "", config.Resolver{}, steps(
 			"app. A: silence | app. AAAA: silence", "! 110: Operation timed out",
 			"app. A: 10.0.0.1 | app. AAAA: ", "10.0.0.1")},
+		{"a referral is no answer", "", config.Resolver{}, steps(
+			"app. A: 10.0.0.1", "10.0.0.1",
+			"app. A: referral | app. AAAA: referral", "10.0.0.1 ! 2: Server failure")},
+		{"NXDOMAIN concerns one type", "", config.Resolver{}, steps("app. A: after 1s 10.0.0.1 | app. AAAA: NXDOMAIN", "10.0.0.1")},
+		{"a truncated answer removes no address", "", config.Resolver{NoIPv6: true}, steps(
+			"app. A: 10.0.0.1; 10.0.0.2", "10.0.0.1 10.0.0.2",
+			"app. A: TC 10.0.0.3", "10.0.0.1 10.0.0.2 10.0.0.3",
+			"app. A: TC ", "10.0.0.1 10.0.0.2 10.0.0.3 ! 2: Server failure",
+			"app. A: 10.0.0.3", "10.0.0.3")},
+		{"a truncated answer removes no target", "http", config.Resolver{NoIPv6: true}, steps(
+			srv+"TC 1 1 80 a. | a. A: 10.0.0.1 | b. A: 10.0.0.2", "1/1 a.:80 10.0.0.1",
+			srv+"TC 1 1 80 b.", "1/1 a.:80 10.0.0.1 1/1 b.:80 10.0.0.2",
+			"a. A: NXDOMAIN", "1/1 b.:80 10.0.0.2")},
 		{"ipv4=off", "", config.Resolver{NoIPv4: true}, steps("app. A: 10.0.0.1 | app. AAAA: ::1", "::1")},
 		{"priorities and weights", "http", config.Resolver{NoIPv6: true}, steps(
 			srv+"20 5 80 b.; 10 7 81 a.; 10 7 80 c. | a. A: 10.0.0.1 | b. A: 10.0.0.2 | c. A: 10.0.0.3; 10.0.0.4",
@@ -347,7 +381,7 @@ func TestManyTargets(t *testing.T) {
 	})
 }
 
-// Unresponsive targets share one timeout, and delay the other targets no longer than that.
+// Unresponsive targets hardly delay the others.
 func TestUnresponsiveTargets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -372,7 +406,7 @@ func TestUnresponsiveTargets(t *testing.T) {
 		defer stop()
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
-		if at == 0 || at > time.Minute || len(got.Records) != 2 {
+		if at == 0 || at > time.Second || len(got.Records) != 2 {
 			t.Errorf("two of 100 targets were known after %v: %s", at, formatUpdate(got))
 		}
 	})
@@ -393,10 +427,15 @@ func TestUnresponsiveFamily(t *testing.T) {
 			Timeout:  30 * time.Second,
 		}, func(n WatchUpdate) { got = formatUpdate(n) })
 		defer stop()
-		time.Sleep(5*time.Second + time.Millisecond)
+		time.Sleep(resolutionDelay)
+		synctest.Wait()
+		if got != "10.0.0.1" {
+			t.Errorf("got %q", got)
+		}
+		time.Sleep(30 * time.Second)
 		synctest.Wait()
 		if got != "10.0.0.1 ! 110: Operation timed out" {
-			t.Errorf("got %q", got)
+			t.Errorf("after the timeout: %q", got)
 		}
 	})
 }

@@ -24,19 +24,21 @@ const (
 // Response describes how a server responds to one query. The zero Response is NODATA: the name exists but has no
 // records of that type.
 type Response struct {
-	Records []string // answer section, in zone file format
-	Extra   []string // additional section
-	Rcode   int      // such as ServerFailure
+	Records   []string // answer section, in zone file format
+	Extra     []string // additional section
+	Authority []string
+	Rcode     int // such as ServerFailure
 
-	Shuffle       bool            // randomize the record order each time
-	Truncated     bool            // over UDP, send no records and set the TC bit
-	WrongID       bool            // respond with a different ID
-	WrongQuestion bool            // respond with a different question
-	Silent        bool            // do not respond
-	NoEDNS        bool            // respond to EDNS queries with FORMERR and no question
-	Raw           []byte          // send the query's ID followed by these bytes
-	Before        *Response       // sent first, to simulate a spoofed packet
-	Hold          <-chan struct{} // delay the response until this is closed
+	Shuffle          bool            // randomize the record order each time
+	Truncated        bool            // over UDP, send no records and set the TC bit
+	TruncatedOverTCP bool            // set the TC bit although the records are sent
+	WrongID          bool            // respond with a different ID
+	WrongQuestion    bool            // respond with a different question
+	Silent           bool            // do not respond
+	NoEDNS           bool            // respond to EDNS queries with FORMERR and no question
+	Raw              []byte          // send the query's ID followed by these bytes
+	Before           *Response       // sent first, to simulate a spoofed packet
+	Hold             <-chan struct{} // delay the response until this is closed
 }
 
 // Server is one name server. Its methods are safe for concurrent use.
@@ -216,7 +218,9 @@ func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Response, network st
 	case r.Truncated && network == "udp":
 		m.Truncated = true
 	default:
+		m.Truncated = r.TruncatedOverTCP
 		m.Answer = parseRecords(r.Records)
+		m.Ns = parseRecords(r.Authority)
 		m.Extra = append(m.Extra, parseRecords(r.Extra)...)
 	}
 	if r.Shuffle {
