@@ -27,7 +27,7 @@ type ServerLine struct {
 const (
 	// ServiceAsWritten is the value of service= that queries the SRV records of the host name itself.
 	ServiceAsWritten = "."
-	// AllPriorities is the value of priorities= that tries every SRV priority in order.
+	// AllPriorities is the value of priorities= that states the default: every SRV priority is tried in order.
 	AllPriorities = "all"
 )
 

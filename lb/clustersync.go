@@ -2,7 +2,9 @@ package lb
 
 import (
 	"errors"
+	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/health"
@@ -20,6 +22,7 @@ type DNSQuery struct {
 	Upstream config.UpstreamKey
 	config.Query
 	DrainsRemoved bool // the upstream has drain_removed
+	IsSticky      bool // it has sticky sessions
 }
 
 // DNSQueries returns the DNS queries of the active upstreams. They change on reload and with SetUpstreamOverlay.
@@ -42,7 +45,20 @@ func (b *Balancer) SetDNSAnswer(key config.UpstreamKey, q config.Question, recor
 	return nil
 }
 
-// RemovedServers returns the servers of a query that drain_removed keeps. The result is read-only.
+// OnUnreachable calls upstream.Table.OnUnreachable.
+func (b *Balancer) OnUnreachable(f func(config.UpstreamKey, netip.Addr)) {
+	b.upstreamTable.OnUnreachable(f)
+}
+
+// KeepOmittedServers calls upstream.Upstream.KeepOmitted.
+func (b *Balancer) KeepOmittedServers(key config.UpstreamKey, q config.Question, drainTime time.Duration) error {
+	if r := b.upstreamTable.Find(key); r != nil {
+		return r.KeepOmitted(q, drainTime)
+	}
+	return nil
+}
+
+// RemovedServers returns the servers of a query that are kept although they are not listed. The result is read-only.
 func (b *Balancer) RemovedServers(key config.UpstreamKey, q config.Question) []upstream.RemovedServer {
 	if r := b.upstreamTable.Find(key); r != nil {
 		return r.RemovedServers(q)
@@ -50,7 +66,7 @@ func (b *Balancer) RemovedServers(key config.UpstreamKey, q config.Question) []u
 	return nil
 }
 
-// SetRemovedServers replaces the servers of a query that drain_removed keeps; see upstream.Upstream.SetRemovedServers.
+// SetRemovedServers replaces the result of RemovedServers; see upstream.Upstream.SetRemovedServers.
 func (b *Balancer) SetRemovedServers(key config.UpstreamKey, q config.Question, list []upstream.RemovedServer) error {
 	if r := b.upstreamTable.Find(key); r != nil {
 		return r.SetRemovedServers(q, list)
@@ -95,7 +111,12 @@ func (z *upstreamState) buildDNSQueries(conf *config.Config, key config.Upstream
 			query.Provider = conf.FindProvider(q.Discovery.Provider)
 		}
 		if query.Provider != nil || query.Resolver != nil {
-			list = append(list, DNSQuery{Upstream: key, Query: query, DrainsRemoved: z.conf.DrainRemoved > 0})
+			list = append(list, DNSQuery{
+				Upstream:      key,
+				Query:         query,
+				DrainsRemoved: z.conf.DrainRemoved > 0,
+				IsSticky:      z.conf.Sticky.Kind != config.NotSticky,
+			})
 		}
 	}
 	return list

@@ -87,6 +87,7 @@ func New(o Options) (*Balancer, error) {
 		TLSConfig: b.httpServer.QUICTLSConfig(), ConnContext: b.httpServer.QUICConnContext, Accept: b.httpServer.AcceptQUIC,
 	})
 	b.onDemandUpstreams.tasks = o.Tasks
+	b.onDemandUpstreams.resolver = o.Resolver
 	b.upstreamTable.Now = wire.Now
 	b.healthChecker = health.NewChecker(checks)
 	b.updateMemoryBudgets()

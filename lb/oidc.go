@@ -99,6 +99,7 @@ func (b *Balancer) providerDialer(resolver *config.Resolver, resolverTimeout tim
 			if err == nil {
 				return conn, nil
 			}
+			b.options.Resolver.RecheckHost(host, resolver, ip)
 			firstErr = cmp.Or(firstErr, err)
 		}
 		return nil, firstErr

@@ -21,7 +21,8 @@ import (
 // Their peers are never marked as failed: as in nginx, each request tries all addresses again, since they were not
 // configured as a group.
 type onDemandUpstreamCache struct {
-	tasks *task.Supervisor
+	tasks    *task.Supervisor
+	resolver Resolver
 
 	mu            sync.RWMutex
 	byDestination map[proxyDestination]*onDemandUpstream
@@ -36,6 +37,8 @@ type proxyDestination struct {
 	noIPv4, noIPv6 bool
 	search         string
 	ndots          int
+	valid          time.Duration
+	statusZone     string
 }
 
 // onDemandUpstream is an upstream created at request time by a proxy_pass with variables.
@@ -53,8 +56,8 @@ const (
 	onDemandUpstreamIdleTimeout = 5 * time.Minute
 )
 
-// getOrCreate returns the upstream for k, updated to the given addresses.
-func (t *onDemandUpstreamCache) getOrCreate(k proxyDestination, addrs []netip.Addr) (*proxy.Target, error) {
+// getOrCreate returns the upstream for k, updated to the given addresses. conf has resolved them, unless it is nil.
+func (t *onDemandUpstreamCache) getOrCreate(k proxyDestination, addrs []netip.Addr, conf *config.Resolver) (*proxy.Target, error) {
 	t.mu.RLock()
 	z := t.byDestination[k]
 	upToDate := z != nil && slices.Equal(z.addrs, addrs) && wire.Now()-z.lastUsed < int64(time.Second)
@@ -73,8 +76,16 @@ func (t *onDemandUpstreamCache) getOrCreate(k proxyDestination, addrs []netip.Ad
 		if err := z.setAddrs(k, addrs); err != nil {
 			return nil, err
 		}
+		if conf != nil {
+			t.recheckOnFailure(z, k.host, conf)
+		}
 	}
 	return z.proxyTarget, nil
+}
+
+// recheckOnFailure has a host looked up again when a peer of its upstream cannot be reached.
+func (t *onDemandUpstreamCache) recheckOnFailure(z *onDemandUpstream, host string, conf *config.Resolver) {
+	z.pool.Load().OnUnreachable(func(addr netip.Addr) { t.resolver.RecheckHost(host, conf, addr) })
 }
 
 // add creates an upstream without peers. The caller holds t.mu.

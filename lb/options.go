@@ -104,4 +104,6 @@ type Resolver interface {
 	// parentheses, such as "3: Host not found"; a wrapped error, if any, has the details. If ctx is canceled, Lookup
 	// returns its cause.
 	Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error)
+	// RecheckHost reports that an address of a host cannot be reached. It must not block.
+	RecheckHost(host string, conf *config.Resolver, addr netip.Addr)
 }

@@ -22,7 +22,7 @@ func (c *compiler) targetResolver() proxy.ResolveFunc {
 	b := c.b
 	return func(r *request.Request, host string, port uint16) (*proxy.Target, int) {
 		if path, ok := strings.CutPrefix(host, "unix:"); ok {
-			return b.onDemandProxyTarget(r, proxyDestination{host: path, isUnixSocket: true}, nil)
+			return b.onDemandProxyTarget(r, proxyDestination{host: path, isUnixSocket: true}, nil, nil)
 		}
 		if target := r.Upstreams.(proxyTargets).find(string(r.ProxyHost), port); target != nil {
 			return target, 0
@@ -32,7 +32,7 @@ func (c *compiler) targetResolver() proxy.ResolveFunc {
 			return nil, 500
 		}
 		if addr, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-			return b.onDemandProxyTarget(r, proxyDestination{host: host, port: port}, []netip.Addr{addr})
+			return b.onDemandProxyTarget(r, proxyDestination{host: host, port: port}, []netip.Addr{addr}, nil)
 		}
 		return b.resolveTarget(r, host, port)
 	}
@@ -67,12 +67,12 @@ func (b *Balancer) resolveTarget(r *request.Request, host string, port uint16) (
 	}
 	return b.onDemandProxyTarget(r, proxyDestination{
 		host: host, port: port, nameServers: strings.Join(conf.Servers, " "), noIPv4: conf.NoIPv4, noIPv6: conf.NoIPv6,
-		search: conf.Search, ndots: conf.NDots,
-	}, addrs)
+		search: conf.Search, ndots: conf.NDots, valid: conf.Valid, statusZone: conf.StatusZone,
+	}, addrs, conf)
 }
 
-func (b *Balancer) onDemandProxyTarget(r *request.Request, k proxyDestination, addrs []netip.Addr) (*proxy.Target, int) {
-	target, err := b.onDemandUpstreams.getOrCreate(k, addrs)
+func (b *Balancer) onDemandProxyTarget(r *request.Request, k proxyDestination, addrs []netip.Addr, conf *config.Resolver) (*proxy.Target, int) {
+	target, err := b.onDemandUpstreams.getOrCreate(k, addrs, conf)
 	if err != nil {
 		r.LogError(errorlog.Error, err.Error())
 		return nil, 500

@@ -44,7 +44,7 @@ func TestShedIdleConns(t *testing.T) {
 		generationResources: &generationResources{},
 		upstreams:           map[config.UpstreamKey]*upstreamState{config.UpstreamKeyOf(config.InHTTP, "u"): {idleConns: named}},
 	})
-	onDemand, err := b.onDemandUpstreams.getOrCreate(proxyDestination{host: "v"}, []netip.Addr{addr.AddrPort.Addr()})
+	onDemand, err := b.onDemandUpstreams.getOrCreate(proxyDestination{host: "v"}, []netip.Addr{addr.AddrPort.Addr()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,6 +72,7 @@ type RetryState struct {
 	triesLeft, triesMade        int
 	triesAtLastRetryBudgetCheck int  // the value of triesMade when the retry budget was last consulted
 	budgetAllowedRetry          bool // whether the retry budget allowed a retry when it was last consulted
+	hasGivenUp                  bool // the last attempt must not be retried
 }
 
 // ErrAttemptsExhausted means that the last allowed attempt failed.
@@ -140,10 +141,38 @@ func (a *RetryState) Run(x Attempter) error {
 		if a.EndAttempt(outcome) {
 			x.PeerDisabled()
 		}
-		if decision == GiveUp || !a.CanRetry() {
+		a.hasGivenUp = decision == GiveUp
+		if a.hasGivenUp || !a.CanRetry() {
 			return ErrAttemptsExhausted
 		}
 	}
+}
+
+// ExpectsReplacement reports whether to call AwaitReplacement after Run has returned err.
+func (a *RetryState) ExpectsReplacement(err error) bool {
+	lacksPeer := errors.Is(err, upstream.ErrNoLiveUpstreams) || (err == ErrAttemptsExhausted && !a.hasGivenUp)
+	return lacksPeer && a.isWithinLimits() && a.Pool.ExpectsReplacement(wire.Now())
+}
+
+// AwaitReplacement waits briefly for DNS to list other servers, or until done is closed. It reports whether to call Run again.
+func (a *RetryState) AwaitReplacement(done <-chan struct{}) bool {
+	if !a.Pool.AwaitReplacement(wire.Now(), done) {
+		return false
+	}
+	a.Now = wire.Now()
+	a.Pool = a.Target.PeerPool.Load()
+	a.Pool.ForgetAttempts(&a.PickArgs)
+	a.triesLeft = max(a.Pool.DefaultTries(), 1)
+	if a.limits.Tries > 0 {
+		a.triesLeft = min(a.triesLeft, a.limits.Tries-a.triesMade)
+	}
+	return a.CanRetry()
+}
+
+// isWithinLimits reports whether the RetryLimits allow another attempt.
+func (a *RetryState) isWithinLimits() bool {
+	hasTime := a.limits.Timeout == 0 || wire.Now()-a.firstAttemptStart < int64(a.limits.Timeout)
+	return hasTime && (a.limits.Tries == 0 || a.triesMade < a.limits.Tries)
 }
 
 // failureAvoider is an Attempter that prefers the peers whose last attempt has not failed.

@@ -184,6 +184,9 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	}
 	start := x.Now
 	err := x.Run(x)
+	for err != nil && x.awaitReplacement(err) {
+		err = x.Run(x)
+	}
 	if err != nil && x.lastFailure == stickyPeerReturned {
 		err = x.restartAtStickyPeer()
 	}

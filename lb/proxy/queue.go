@@ -33,6 +33,22 @@ func (x *upstreamFetch) waitInQueue(reason error) (*upstream.Peer, error) {
 	return peer, err
 }
 
+// awaitReplacement reports whether to run the attempts again after err, because DNS has just listed other servers.
+func (x *upstreamFetch) awaitReplacement(err error) bool {
+	if x.r.Explanation != nil || !x.ExpectsReplacement(err) {
+		return false
+	}
+	canceled := make(chan struct{})
+	x.cancelDialOrQueueWait = func() { close(canceled) }
+	x.watchClientDisconnect()
+	x.r.BeginWait(request.WaitCause{Stage: activity.StageDirective, Directive: "resolver", Upstream: x.upstreamKey()})
+	isReplaced := x.AwaitReplacement(canceled)
+	x.r.EndWait()
+	x.unwatchClientDisconnect()
+	x.cancelDialOrQueueWait = nil
+	return isReplaced
+}
+
 // queueDirective names the reason why the request may wait for a peer.
 func (x *upstreamFetch) queueDirective() string {
 	switch {

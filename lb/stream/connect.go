@@ -45,6 +45,10 @@ func (x *session) connectUpstream(dial func(*upstream.Peer, *connpool.DialProfil
 func (x *session) runAttempts() (status int) {
 	r := &x.r
 	err := x.attempts.Run(x)
+	mayWait := r.Explanation == nil && !r.IsUDPSession // a UDP session would hold up the datagrams of others
+	for err != nil && mayWait && x.attempts.ExpectsReplacement(err) && x.attempts.AwaitReplacement(nil) {
+		err = x.attempts.Run(x)
+	}
 	if err == nil {
 		x.mustReleasePeer = true
 		return 0

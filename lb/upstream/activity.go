@@ -195,7 +195,7 @@ func (u *Upstream) addrsOf(q config.Question, records []config.Record) map[Addr]
 		if line.DNSQuery != q {
 			continue
 		}
-		for _, s := range line.expandDNSRecords(u.name, records, u.inputs.cfg.Method.AllowsBackup()) {
+		for _, s := range line.expandDNSRecords(u.name, records) {
 			for _, addr := range s.Addrs {
 				addrs[addr] = true
 			}

@@ -32,6 +32,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 	p := &Pool{
 		name:         cfg.Key,
 		methodConfig: cfg.Method,
+		needsDNS:     cfg.needsDNS,
 		sharesLoad:   cfg.SharesLoad,
 		hashesUsers:  cfg.HashesUsers,
 		queueConfig:  cfg.Queue,
@@ -282,6 +283,7 @@ func (g *peerGroup) initPeer(n int, upstream config.UpstreamKey, s *Server, at a
 	}
 	p.stateInputs = StateInputs{Down: s.Down, Drain: s.Drain, Terminating: s.Terminating}
 	p.drainDeadline = s.drainDeadline
+	p.isDiscovered = s.needsDNS() && s.DNSQuery.Discovery.IsZero()
 	p.hashesByAddress = s.needsDNS() && (s.DNSQuery.Service == "" || len(s.Addrs) > 1)
 	p.backendName = s.backendName()
 	p.clientsFollowName = s.clientsFollowName()

@@ -10,9 +10,8 @@ import (
 
 // expandDNSRecords returns the servers that a server line resolves to. SRV records with the lowest priority value
 // become primary servers, or backup servers if the line has the backup parameter. The other SRV records become backup
-// servers, or are dropped if the line is itself a backup or the balancing method does not support backups. See
-// priority.go for priorities=all.
-func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.Record, backups bool) []Server {
+// servers; see priority.go.
+func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.Record) []Server {
 	if !s.DNSQuery.Discovery.IsZero() {
 		return s.expandEndpoints(upstream, records)
 	}
@@ -34,9 +33,6 @@ func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.
 		}
 		tier := rest[:n]
 		rest = rest[n:]
-		if !first && !s.usesLaterPriorities(backups) {
-			break
-		}
 		out = append(out, s.expandSRVPriority(tier, first)...)
 	}
 	for i := range out {

@@ -103,8 +103,10 @@ func TestServersFromDNSAnswers(t *testing.T) {
 			"b.:81=10.0.0.2:81 a.:80=10.0.0.1:80*3 a.:80=10.0.0.9:80*3 b:c.:80=10.0.0.3:80 b:d.:80=10.0.0.4:80"},
 		{"app resolve service=http weight=2", srv, "least_conn",
 			"b.:81=10.0.0.2:81*2 a.:80=10.0.0.1:80*2 a.:80=10.0.0.9:80*2 b:c.:80=10.0.0.3:80*2 b:d.:80=10.0.0.4:80*2"},
-		{"app resolve service=http backup", srv, "round_robin", "b:b.:81=10.0.0.2:81 b:a.:80=10.0.0.1:80*3 b:a.:80=10.0.0.9:80*3"},
-		{"app resolve service=http", srv, "consistent", "b.:81=10.0.0.2:81 a.:80=10.0.0.1:80*3 a.:80=10.0.0.9:80*3"},
+		{"app resolve service=http backup", srv, "round_robin",
+			"b:b.:81=10.0.0.2:81 b:a.:80=10.0.0.1:80*3 b:a.:80=10.0.0.9:80*3 b:c.:80=10.0.0.3:80 b:d.:80=10.0.0.4:80"},
+		{"app resolve service=http", srv, "consistent",
+			"b.:81=10.0.0.2:81 a.:80=10.0.0.1:80*3 a.:80=10.0.0.9:80*3 b:c.:80=10.0.0.3:80 b:d.:80=10.0.0.4:80"},
 		{"app resolve service=http", "1 10 80 a. 10.0.0.1; 1 30 80 b. 10.0.0.2", "round_robin", "a.:80=10.0.0.1:80 b.:80=10.0.0.2:80*3"},
 		{"app resolve service=http", "1 1 80 a.; 2 7 80 b. 10.0.0.2; 2 7 80 c. 10.0.0.3", "round_robin", "b:b.:80=10.0.0.2:80 b:c.:80=10.0.0.3:80"},
 		{"app resolve service=http", "1 65535 80 a. 10.0.0.1; 1 1 80 b. 10.0.0.2", "round_robin", "a.:80=10.0.0.1:80*10000 b.:80=10.0.0.2:80"},
@@ -191,7 +193,7 @@ func TestDualStackEndpointsAreOneBackend(t *testing.T) {
 	v4 := netip.MustParseAddr("10.0.0.1")
 	v6 := netip.MustParseAddr("fd00::1")
 	records := []config.Record{{Addrs: []netip.Addr{v4}, Port: 80, OtherAddr: v6}, {Addrs: []netip.Addr{v6}, Port: 80, OtherAddr: v4}}
-	peers := mustPool(t, Config{Key: "u", Servers: line.expandDNSRecords("u", records, true)}, nil).Peers()
+	peers := mustPool(t, Config{Key: "u", Servers: line.expandDNSRecords("u", records)}, nil).Peers()
 	if peers[0].OtherAddrText != peers[1].AddrText || peers[1].OtherAddrText != peers[0].AddrText || peers[0].ID != NewServerID("u", "10.0.0.1:80") {
 		t.Errorf("got %+v and %+v", peers[0], peers[1])
 	}

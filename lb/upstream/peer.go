@@ -47,6 +47,7 @@ type Peer struct {
 	hasSingleStaticAddr bool // the server has one fixed address, so the peer's IDs depend only on its name, address and route
 	clientsFollowName   bool // see Server.clientsFollowName
 	needsFailureRun     bool // see Pool.requireFailureRuns
+	isDiscovered        bool // a DNS lookup at run time has found it
 	isLastUsable        bool // no other peer of the pool takes new clients
 	hashesByAddress     bool // with config.HashByAddress, its points on the ring derive from AddrText, not from ServerName
 
@@ -171,6 +172,7 @@ type peerCounters struct {
 
 	reportedOutcomes      outcome.Counts // at the last Table.TakeActivity; not serialized
 	hasUnreportedOutcomes bool
+	unreachable           unreachableHistory
 }
 
 // isEmpty reports whether nothing has been counted since the start or the last reset.

@@ -47,6 +47,8 @@ type Config struct {
 	// Rand is the source for the random methods, or nil for a randomly seeded one. It is used under the upstream's
 	// lock.
 	Rand rand.Source
+
+	needsDNS bool // Servers is the result of lookups, at least in part
 }
 
 // buildsSamePool reports whether c and o are known to describe the same pool. It is false with sticky sessions, whose
@@ -78,6 +80,7 @@ type Pool struct {
 	backup       *peerGroup // nil if there are no backup servers
 	isSinglePeer bool       // one server and no backup: it is never disabled, and requests are not retried
 	hasSlowStart bool       // a server has slow_start and the method supports it
+	needsDNS     bool
 	sharesLoad   bool
 	hashesUsers  bool
 	sticky       sticky.Policy
@@ -117,6 +120,7 @@ type sharedPoolState struct {
 	ejections   []Ejection // addresses excluded as outliers; guarded by Upstream.mu; replaced, never modified
 	nextEjected uint16     // rotates the ejected peer that chooseEjected tries first
 
+	unreachable    unreachableState
 	failureReports chan<- PeerID // reports peers with failed requests to the health checker; may be nil
 
 	outage      atomic.Pointer[outage] // nil unless all peers have failed, now or recently; written under the lock
@@ -249,6 +253,7 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	}
 	peer := p.pick(a)
 	if peer == nil {
+		p.noteNoPeer(a.Now)
 		if !p.MayWait(a) {
 			p.countUnavailableStickyPeer(a)
 			p.recordRejection(a, ErrNoLiveUpstreams)

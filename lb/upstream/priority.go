@@ -8,26 +8,18 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// With priorities=all, the SRV records after the best priority are backup peers that are tried in the order of Peer.priority, lowest
-// first. Ordinary backup peers have the priority 0, so the records of a line without "backup" get negative ones.
+// The SRV records after the best priority are backup peers that are tried in the order of Peer.priority, lowest first (RFC 2782).
+// Ordinary backup peers have the priority 0, so the records of a line without "backup" get negative ones.
 
 // srvPriorityOffset moves every SRV priority below 0.
 const srvPriorityOffset = -1 << 16
 
 // backupPriority returns Peer.priority for the line's SRV records of a priority other than the best.
 func (s *Server) backupPriority(srvPriority uint16) int32 {
-	switch {
-	case s.Priorities != config.AllPriorities:
-		return 0
-	case s.Backup:
+	if s.Backup {
 		return int32(srvPriority)
 	}
 	return int32(srvPriority) + srvPriorityOffset
-}
-
-// usesLaterPriorities reports whether the line's SRV records after the best priority become servers.
-func (s *Server) usesLaterPriorities(allowsBackup bool) bool {
-	return s.Priorities == config.AllPriorities || (allowsBackup && !s.Backup)
 }
 
 // priorityOrder restricts a method's choice among the backup peers to the best priority that can take the request.

@@ -19,7 +19,6 @@ func newPriorityUpstream(t *testing.T, method config.BalancingMethod, lines ...s
 	for _, line := range lines {
 		cfg.Servers = append(cfg.Servers, parseServerLine(line))
 	}
-	cfg.Servers[0].Priorities = config.AllPriorities
 	u := &discoveredUpstream{Upstream: commit(t, &Table{}, cfg), t: t, cfg: cfg}
 	u.answer(sites)
 	return u

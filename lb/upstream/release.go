@@ -37,6 +37,9 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 	if r.shared != nil {
 		r.shared.endRequest(a, o.Now)
 	}
+	if o.Failed || o.Unreachable {
+		peer.noteUnreachable(&o)
+	}
 	if o.Failed {
 		if a.Now < peer.poolState.recoveredAt {
 			return false

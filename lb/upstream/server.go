@@ -26,7 +26,7 @@ type Server struct {
 	ParentLineID ServerID
 
 	Locality    string
-	Priorities  string // the parameter "priorities"
+	Priorities  string // the parameter "priorities", which only states the default
 	Terminating bool   // the discovery provider reports that the server is shutting down
 
 	// otherAddr is config.Record.OtherAddr. The two addresses stay separate servers, because their IDs and hash rings depend on that.
@@ -111,7 +111,7 @@ func (s *Server) isValidFor(m *config.BalancingMethod) bool {
 	return s.Check() == nil && !s.isUnsupportedBackup(m)
 }
 
-// isUnsupportedBackup reports whether s is a backup server that m does not allow. Every method allows those of priorities=all.
+// isUnsupportedBackup reports whether s is a backup server that m does not allow. Every method allows later SRV priorities.
 func (s *Server) isUnsupportedBackup(m *config.BalancingMethod) bool {
-	return s.Backup && !m.AllowsBackup() && s.Priorities != config.AllPriorities
+	return s.Backup && !m.AllowsBackup() && s.ParentLineID == 0
 }

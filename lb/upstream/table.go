@@ -3,6 +3,7 @@ package upstream
 import (
 	"errors"
 	"maps"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -26,6 +27,7 @@ type Table struct {
 	active             worklist.List[*Upstream]
 	pastUses           pastUses
 	formerIDs          formerIDs
+	onUnreachable      atomic.Pointer[func(config.UpstreamKey, netip.Addr)]
 	onDiscoveryChange  atomic.Pointer[func(activity.DiscoveryChange)]
 
 	writeMu sync.Mutex // serializes changes to multiple upstreams

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/internal/worklist"
@@ -40,7 +41,8 @@ type poolInputs struct {
 	edits      ServerEdits             // runtime edits and admin states
 	health     map[PeerID]HealthStatus // results of active health checks
 
-	removedServers map[config.Question][]RemovedServer // see removed.go; the lists are immutable and not empty
+	removedServers    map[config.Question][]RemovedServer // see removed.go; the lists are immutable and not empty
+	omittedDrainTimes map[config.Question]time.Duration   // see Upstream.KeepOmitted
 
 	cachedServerList *serverList // built from cfg and edits; nil if stale
 }
@@ -178,6 +180,7 @@ func (u *Upstream) SetHealth(list ...HealthUpdate) {
 	for _, update := range list {
 		if before, hasHealth := u.inputs.health[update.Peer]; u.peerCountByID[update.Peer] > 0 && (!hasHealth || before != update.Health) {
 			u.inputs.health[update.Peer] = update.Health
+			u.noteHealth(update)
 			changed = true
 		}
 	}
@@ -194,7 +197,7 @@ func (u *Upstream) applyAdminAndHealth() {
 		u.markPossiblyDegraded()
 		next.markPeersWithoutTraffic()
 		next.slowStartNewPeers(pool, u.now())
-		next.wakeQueue()
+		next.wakeWaiters()
 	}
 }
 
@@ -202,6 +205,7 @@ func (u *Upstream) applyAdminAndHealth() {
 func (s *poolInputs) buildPool(old *Pool) (*Pool, error) {
 	cfg := s.cfg
 	cfg.Servers = s.resolvedServers()
+	cfg.needsDNS = s.effectiveServerList().needsDNS
 	return newPool(cfg, old, s.peerState)
 }
 
@@ -222,7 +226,7 @@ func (u *Upstream) swapPool(next *Pool) {
 	u.table.pastUses.addRemoved(retired, u.now())
 	next.markPeersWithoutTraffic()
 	next.slowStartNewPeers(before, u.now())
-	next.wakeQueue()
+	next.wakeWaiters()
 	u.inputsRevision++
 	if before != nil && before.hasSamePeers(next) {
 		return
@@ -286,13 +290,14 @@ func (s *poolInputs) dnsQueries() []config.Question {
 
 // pruneDNSAnswers drops the DNS answers and removed servers that no line needs anymore.
 func (s *poolInputs) pruneDNSAnswers() {
-	if len(s.dnsAnswers) == 0 && len(s.removedServers) == 0 {
+	if len(s.dnsAnswers)+len(s.removedServers)+len(s.omittedDrainTimes) == 0 {
 		return
 	}
 	queries := s.dnsQueries()
 	maps.DeleteFunc(s.dnsAnswers, func(q config.Question, _ []config.Record) bool { return !slices.Contains(queries, q) })
+	maps.DeleteFunc(s.omittedDrainTimes, func(q config.Question, _ time.Duration) bool { return !slices.Contains(queries, q) })
 	maps.DeleteFunc(s.removedServers, func(q config.Question, _ []RemovedServer) bool {
-		return s.cfg.DrainRemoved == 0 || !slices.Contains(queries, q)
+		return s.drainTime(q) == 0 || !slices.Contains(queries, q)
 	})
 }
 
@@ -310,11 +315,11 @@ func (s *poolInputs) resolvedServers() []Server {
 			out = append(out, line)
 			continue
 		}
-		if s.cfg.DrainRemoved > 0 {
+		if s.drainTime(line.DNSQuery) > 0 {
 			line.idHasAddress = true
 			removed = s.appendRemoved(removed, &line)
 		}
-		out = append(out, line.expandDNSRecords(s.cfg.Key, s.dnsAnswers[line.DNSQuery], s.cfg.Method.AllowsBackup())...)
+		out = append(out, line.expandDNSRecords(s.cfg.Key, s.dnsAnswers[line.DNSQuery])...)
 	}
 	return append(out, removed...)
 }

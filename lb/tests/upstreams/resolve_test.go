@@ -36,6 +36,8 @@ func (n *fakeResolver) takeQueries() string {
 
 func (n *fakeResolver) CachedAddrs(string, *config.Resolver) ([]netip.Addr, bool) { return nil, false }
 
+func (n *fakeResolver) RecheckHost(string, *config.Resolver, netip.Addr) {}
+
 func (n *fakeResolver) Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
