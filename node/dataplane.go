@@ -113,7 +113,8 @@ type preparedGeneration struct {
 
 // Start implements Generation.
 func (g *preparedGeneration) Start() (retired <-chan struct{}) {
-	if !g.dataPlane.HasConfig() { // the first configuration was prepared before the cluster's stored DNS answers were loaded, so supply them now
+	isReload := g.dataPlane.HasConfig()
+	if !isReload { // the first configuration was prepared before the cluster's stored DNS answers were loaded, so supply them now
 		g.dataPlane.pools.FillCommittedDNSAnswers(g.PreparedConfig)
 	}
 	if g.dataPlane.certs != nil {
@@ -123,6 +124,9 @@ func (g *preparedGeneration) Start() (retired <-chan struct{}) {
 	g.activateACME()
 	g.dataPlane.pools.SetDNSWatches(g.dataPlane.DNSQueries())
 	g.stopPreResolve()
+	if isReload {
+		g.dataPlane.pools.RecheckNames()
+	}
 	return retired
 }
 

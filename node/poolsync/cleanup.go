@@ -35,8 +35,8 @@ func answerKey(q state.DNSQuery) string { return answerKeyPrefix + queryKey(q) }
 
 func foundNameKey(k discovery.SearchKey) string { return foundNameKeyPrefix + string(k) }
 
-// startCleanup starts runCleanup once for each time that the cluster is opened, so that reloads do not delay it.
-func (s *Service) startCleanup(followsSharedConfig bool) {
+// startTasks starts runCleanup and runRechecks once for each time that the cluster is opened, so that reloads do not interrupt them.
+func (s *Service) startTasks(followsSharedConfig bool) {
 	ctx := s.cluster.Context()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,18 +45,20 @@ func (s *Service) startCleanup(followsSharedConfig bool) {
 		s.keyUse.done = ctx.Done()
 		s.keyUse.trackedSince = time.Now()
 		s.cluster.Go("discovery cleanup", func() { s.runCleanup(ctx) })
+		s.cluster.Go("DNS recheck", func() { s.runRechecks(ctx) })
 	}
 }
 
 func (s *Service) runCleanup(ctx context.Context) {
 	var before map[string]bool
-	survey := useSurvey{Service: s}
+	survey := useSurvey{Service: s, unusedSince: map[string]time.Time{}}
 	for round := 0; tick.Await(ctx, cleanupInterval); round++ {
 		stored := s.storedKeys()
 		used := s.usedKeys()
 		s.forgetUnused(before, stored, used)
 		before = stored
 		survey.noteAbsences()
+		survey.forgetUsed(stored, used)
 		isDue := s.endpoints.documents.IsRaftLeader() || round%followerCleanupRounds == 0
 		if isDue && len(stored) > 0 && s.cluster.SelfCapabilities().Has(capability.Current) {
 			s.dropStored(ctx, survey.unusedByAll(ctx, s.cleanupCandidates(stored, used)))
@@ -83,9 +85,6 @@ func (s *Service) cleanupCandidates(stored, used map[string]bool) map[string]boo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	candidates := map[string]bool{}
-	if s.keyUse.isTooYoung() {
-		return nil
-	}
 	for key := range stored { // in random order, so that keys which other nodes use do not hide the rest
 		_, wasUsed := s.keyUse.releasedAt[key]
 		// Any other found name may be for a proxy_pass with variables, and the configuration does not tell whether that is still used.

@@ -121,3 +121,26 @@ func TestAnswerStaysWhileOneNodeMayUseIt(t *testing.T) {
 		nodes[1].expectStored(t, unusedAnswerTTL+2*cleanupInterval, "answer/other") // which n2 uses
 	})
 }
+
+func TestUnusedAnswerLeavesWhileNodesRestart(t *testing.T) {
+	t.Parallel()
+	testtier.Slow(t)
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		ns.SetHost("app.example", 300, simnode.Subnet+"11")
+		kept := "resolver " + ns.Addr + " ipv6=off; upstream app { zone app; server app.example resolve; }"
+		nodes := s.startThreeNodes(t, kept+"upstream old { zone old; server app.example resolve; }")
+		nodes[1].expectStored(t, 5*time.Second, "answer/app answer/old")
+		for minute := range 6 {
+			i := 1 + minute%3
+			nodes[i].Stop()
+			nodes[i] = s.startNode(t, i, s.Conf(i, 3, kept))
+			time.Sleep(50 * time.Second) // simulated
+			if minute < 4 {              // the earlier process of n3 has used it within the last two minutes
+				nodes[i].expectStored(t, 0, "answer/app answer/old")
+			}
+			time.Sleep(10 * time.Second)
+		}
+		nodes[1].expectStored(t, 0, "answer/app")
+	})
+}

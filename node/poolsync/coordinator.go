@@ -255,6 +255,8 @@ type lookupResult struct {
 	// COMPAT(0.3.0): it is at least 1, because 0.3.0 takes 0 for an unknown age.
 	AgeMS      int64                    `json:"age_ms,omitempty"`
 	Unanswered []discovery.AddressQuery `json:"unanswered,omitempty"`
+	// Pending means that the node still expects those answers.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // vote returns the vote of a node that was asked for its result at the given time.
@@ -298,6 +300,7 @@ func (s *Service) handleLookupResult(_ context.Context, body []byte) ([]byte, er
 		Failing:    result.Failure == discovery.TotalFailure,
 		Records:    result.Records,
 		Unanswered: result.Unanswered,
+		Pending:    result.AwaitsAnswers(),
 	}
 	if q.Discovery.IsZero() {
 		remote.AgeMS = min(time.Since(queriedAt), time.Hour).Milliseconds() + 1

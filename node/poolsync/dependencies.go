@@ -2,6 +2,8 @@ package poolsync
 
 import (
 	"context"
+	"net/netip"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
@@ -17,6 +19,8 @@ import (
 // balancerAPI is the part of lb.Balancer that the Service uses.
 type balancerAPI interface {
 	DNSQueries() []lb.DNSQuery
+	KeepOmittedServers(key config.UpstreamKey, q config.Question, drainTime time.Duration) error
+	OnUnreachable(f func(config.UpstreamKey, netip.Addr))
 	RemovedServers(key config.UpstreamKey, q config.Question) []upstream.RemovedServer
 	SetDNSAnswer(key config.UpstreamKey, q config.Question, records []config.Record) error
 	SetRemovedServers(key config.UpstreamKey, q config.Question, list []upstream.RemovedServer) error

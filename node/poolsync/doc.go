@@ -9,6 +9,7 @@
 //	watch.go            one watch for each name or service, and the answer that the balancer gets for it
 //	localprovider.go    the endpoints of Ingresses, which are neither stored nor shared
 //	upstreamanswers.go  whether the answers of an upstream are current
+//	recheck.go          new lookups after a reload, or when a server cannot be reached
 //	handover.go         lookup results for the new process of an upgrade
 //
 // The nodes agree on an answer:
@@ -22,7 +23,8 @@
 // Raft stores DNS answers in its own table, and the rest as documents:
 //
 //	endpoints.go        the endpoints from Consul and Kubernetes
-//	removedservers.go   the servers that drain_removed keeps
+//	removedservers.go   the servers that are kept although they are no longer listed
+//	partialanswers.go   the names of whose servers DNS lists only a part at a time
 //	foundnames.go       the search domain in which each name was found
 //	cleanup.go          deletes what no node uses; use.go asks the nodes
 package poolsync

@@ -57,7 +57,7 @@ type watchedQuery struct {
 	hash    uint64
 	failure discovery.FailureExtent
 	err     error
-	// losesClients means that the answer is flapping, and that the upstream lacks drain_removed.
+	// losesClients means that the answer is flapping, and that the upstream does not keep the removed servers.
 	losesClients bool
 }
 
@@ -72,7 +72,7 @@ func (s *Service) watchedQueries() []watchedQuery {
 			hash:         watch.hash,
 			failure:      result.Failure,
 			err:          result.Err,
-			losesClients: !watch.query.DrainsRemoved && watch.flaps.isFlapping(),
+			losesClients: !watch.query.DrainsRemoved && watch.flaps.isFlapping() && s.partialAnswers.keepTime(q) == 0,
 		})
 	}
 	return list

@@ -31,9 +31,8 @@ type storedFoundNames struct {
 
 var foundNamesDocument = store.Document[storedFoundNames]{Key: "found-names", Version: 1}
 
-// LoadFoundNames passes the stored names to the resolver if they have changed. It must be called for each committed state, before the
-// lookups that follow from that state begin.
-func (s *Service) LoadFoundNames() {
+// loadFoundNames passes the stored names to the resolver if they have changed.
+func (s *Service) loadFoundNames() {
 	if s.endpoints.documents.Revision(foundNamesDocument.Key) == s.foundNamesRevision.Load() {
 		return
 	}

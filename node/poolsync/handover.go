@@ -23,7 +23,8 @@ import (
 type savedLookups struct {
 	Leaderless bool                  `json:"leaderless"` // see coordinator.isLeaderless
 	Results    []savedLookupResult   `json:"results"`
-	Removed    []savedRemovedServers `json:"removed,omitempty"` // one for each query with drain_removed
+	Removed    []savedRemovedServers `json:"removed,omitempty"` // one for each query that keeps removed servers
+	Partial    partialAnswerSet      `json:"partial_answers,omitempty"`
 
 	FoundNames map[discovery.SearchKey]string `json:"found_names,omitempty"`
 }
@@ -48,6 +49,7 @@ func (s *Service) SaveLookupResults(w io.Writer) error {
 	watches = slices.DeleteFunc(watches, func(watch *queryWatch) bool { return watch.role&roleUseLocalResult == 0 })
 	s.mu.Unlock()
 	saved := savedLookups{Leaderless: s.coordinator.view().leaderless, FoundNames: s.resolver.FoundNames.All()}
+	saved.Partial = s.partialAnswers.clone()
 	for _, watch := range watches {
 		if records, ok := s.activeRecords(watch); ok {
 			q := dnsQueryOf(watch.query)
@@ -56,7 +58,7 @@ func (s *Service) SaveLookupResults(w io.Writer) error {
 		}
 	}
 	for _, q := range s.balancer.DNSQueries() {
-		if q.DrainsRemoved {
+		if q.DrainsRemoved || s.partialAnswers.keepTime(dnsQueryOf(q)) > 0 {
 			saved.Removed = append(saved.Removed, savedRemovedServers{
 				lookupRequest: lookupRequest{DNSQuery: dnsQueryOf(q), Selector: q.Discovery},
 				Servers:       s.balancer.RemovedServers(q.Upstream, q.Question),
@@ -79,6 +81,7 @@ func (s *Service) LoadLookupResults(text []byte) error {
 	for k, name := range saved.FoundNames {
 		s.resolver.FoundNames.Set(k, name)
 	}
+	s.partialAnswers.add(saved.Partial)
 	inherited := map[state.DNSQuery][]config.Record{}
 	for _, result := range saved.Results {
 		records, err := decodeEndpoints(result.Endpoints)

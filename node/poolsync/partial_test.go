@@ -141,3 +141,37 @@ func TestClusterKeepsServersOfFailingTargets(t *testing.T) {
 		late.awaitPeers(t, "11 12 14")
 	})
 }
+
+// A node whose answers are only slow has not abstained, so the wrong answer of another is not the only vote.
+func TestSlowTargetsLeaveNoNodeTheOnlyVote(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, s *testCluster) {
+		var nodes []*testNode
+		var servers []*dnstest.Server
+		for i := 1; i <= 3; i++ {
+			ns := s.startNameServer(t)
+			setTargets(ns, 11, 12)
+			setTargetAddrs(ns, 11, 12)
+			http := "resolver " + ns.Addr + " ipv6=off; upstream app { zone app 64k; server app.example service=. resolve; }"
+			servers = append(servers, ns)
+			nodes = append(nodes, s.startNode(t, i, s.Conf(i, 3, http)))
+		}
+		nodes[0].AwaitThreeMembers(t)
+		for wrong := range servers {
+			for _, ns := range servers {
+				ns.On("t12.example", "A", dnstest.Response{Silent: true})
+			}
+			setTargetAddrs(servers[wrong], 12)
+			time.Sleep(5 * time.Second) // simulated
+			setTargets(servers[wrong], 11)
+			for range 3 {
+				nodes[0].keepPeers(t, 2)
+			}
+			for _, ns := range servers {
+				setTargets(ns, 11, 12)
+				setTargetAddrs(ns, 12)
+			}
+			time.Sleep(10 * time.Second)
+		}
+	})
+}

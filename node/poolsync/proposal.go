@@ -36,9 +36,22 @@ type uncommittedAnswer struct {
 	records    []config.Record
 	unanswered []discovery.AddressQuery
 	queriedAt  time.Time // see discovery.Freshness
+	isPending  bool      // see lookupResult.Pending
 	isPrimary  bool
 	isFlapping bool
+	isPartial  bool   // see partialanswers.go
 	refresh    func() // repeats the lookup, whose cached result may be the outdated one
+}
+
+// removalDelay returns how long a server must be outvoted.
+func (a *uncommittedAnswer) removalDelay() time.Duration {
+	switch {
+	case a.isFlapping && a.query.Discovery.IsZero():
+		return flappingRemovalDelay
+	case a.isPartial:
+		return partialRemovalDelay
+	}
+	return 0
 }
 
 // proposal is the outcome of a vote that changes the committed answer.
@@ -65,8 +78,10 @@ func (s *Service) uncommittedAnswers() (list []uncommittedAnswer) {
 				records:    result.Records,
 				unanswered: result.Unanswered,
 				queriedAt:  queriedAt,
+				isPending:  result.AwaitsAnswers(),
 				isPrimary:  watch.role&roleProposeResult != 0,
 				isFlapping: watch.flaps.isFlapping(),
+				isPartial:  s.partialAnswers.keepTime(q) > 0,
 				refresh:    func() { s.refreshLookup(watch) },
 			})
 		}
@@ -177,6 +192,7 @@ func (r *votingRound) run(ctx context.Context, answer uncommittedAnswer, p *poll
 	own := vote{node: r.selfID, servers: newServerSet(answer.records), unanswered: answer.unanswered}
 	own.queriedAt = answer.queriedAt.Add(-time.Nanosecond) // a lookup at the very end of a round may have preceded it
 	b := r.collectVotes(ctx, request, own, time.Since(p.startedAt) >= thirdVoterDelay)
+	b.hasPending = b.hasPending || answer.isPending
 	if !q.Discovery.IsZero() {
 		b.dateRegistryVotes(sharesServer(before, answer.records))
 	}
@@ -188,12 +204,8 @@ func (r *votingRound) run(ctx context.Context, answer uncommittedAnswer, p *poll
 		return nil
 	}
 
-	var removalDelay time.Duration
-	if answer.isFlapping && q.Discovery.IsZero() {
-		removalDelay = flappingRemovalDelay
-	}
 	committed := newServerSet(before)
-	result := p.decide(b, committed, removalDelay)
+	result := p.decide(b, committed, answer.removalDelay())
 	if p.isHeld() {
 		if soon := time.Now().Add(heldPollInterval); soon.Before(p.nextRoundAt) {
 			p.nextRoundAt = soon
@@ -207,7 +219,7 @@ func (r *votingRound) run(ctx context.Context, answer uncommittedAnswer, p *poll
 		b.keepUnconfirmed(result, committed)
 	}
 	disputes := p.updateDisputes(b, result)
-	if answer.isFlapping { // that explains the differences, and has its own message
+	if answer.isFlapping || answer.isPartial { // that explains the differences
 		disputes = nil
 	}
 	r.setDisagreement(q, b.describeDisputes(disputes, r.nodeName))
@@ -248,6 +260,7 @@ func (r *votingRound) collectVotes(ctx context.Context, request lookupRequest, o
 		case remote.Failing, remote.Unconfigured:
 		case remote.Known:
 			b.votes = append(b.votes, remote.vote(node, askedAt))
+			b.hasPending = b.hasPending || remote.Pending
 		default:
 			b.hasPending = true
 		}

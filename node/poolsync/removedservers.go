@@ -10,11 +10,12 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/store"
 )
 
-// With drain_removed, the balancer notes by itself when an answer drops a server. A node that was not running then would miss the
+// With drain_removed or a partial answer, the balancer notes by itself when an answer drops a server. A node that was not running then would miss the
 // server or begin its period late, so the primary resolver stores its list, and the other nodes adopt it.
 
 const removedServersKeyPrefix = "removed-servers/"
@@ -39,6 +40,7 @@ type removalState struct {
 	answerRevision   uint64 // the revision of the balancer's answer, or 0 if that is not the committed one
 	hasCurrentAnswer bool   // the balancer has had an answer that does not date from before a restart; always true in a cluster
 	knowsCommitted   bool   // the balancer has had an answer of the cluster
+	keepsOmitted     bool   // see applyPartialAnswer
 }
 
 // committedAnswer returns the cluster's answer to q and its revision, which is 0 if there is none.
@@ -54,7 +56,31 @@ func (c *coordinator) committedAnswer(q state.DNSQuery) (records []config.Record
 	return answer.Records, answer.Modified
 }
 
-// applyWithRemovedServers implements applyRecords for an upstream with drain_removed. s.applyMu must be held.
+// applyPartialAnswer tells the balancer whether to keep the servers that the answers to q omit, and reports that. s.applyMu must be held.
+func (s *Service) applyPartialAnswer(q *lb.DNSQuery) (keepsOmitted bool, err error) {
+	key := dnsQueryOf(*q)
+	var keepTime time.Duration
+	if q.IsSticky && !q.DrainsRemoved {
+		keepTime = s.partialAnswers.keepTime(key)
+	}
+	r := s.removalStates[key]
+	switch {
+	case keepTime > 0 && r == nil:
+		s.removalStates[key] = &removalState{hasCurrentAnswer: true, keepsOmitted: true}
+	case keepTime > 0:
+		r.keepsOmitted = true
+	case r != nil && r.keepsOmitted:
+		r.keepsOmitted = false
+		if !q.DrainsRemoved {
+			delete(s.removalStates, key)
+		}
+	default:
+		return false, nil
+	}
+	return keepTime > 0, s.balancer.KeepOmittedServers(q.Upstream, q.Question, keepTime)
+}
+
+// applyWithRemovedServers implements applyRecords for an upstream that keeps removed servers. s.applyMu must be held.
 func (s *Service) applyWithRemovedServers(watch *queryWatch) (err error) {
 	q := dnsQueryOf(watch.query)
 	inherited, isUpgrade := s.inheritedRemovedServers[q]
@@ -112,13 +138,13 @@ func (r *removalState) mergeStored(documents *store.Store, q state.DNSQuery, lis
 	return r.stored.Servers
 }
 
-// pruneRemovalStates forgets the queries that no longer have drain_removed. s.watchMu must be held.
+// pruneRemovalStates forgets the queries whose removed servers are no longer kept. s.watchMu must be held.
 func (s *Service) pruneRemovalStates() {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	maps.DeleteFunc(s.removalStates, func(q state.DNSQuery, _ *removalState) bool {
+	maps.DeleteFunc(s.removalStates, func(q state.DNSQuery, r *removalState) bool {
 		watch := s.watches[q]
-		return watch == nil || !watch.query.DrainsRemoved
+		return watch == nil || !(watch.query.DrainsRemoved || r.keepsOmitted)
 	})
 }
 
@@ -131,6 +157,9 @@ func (s *Service) saveRemovedServers(ctx context.Context) {
 		case <-tick.Next(time.Second): // for expired servers and changed roles
 		case <-ctx.Done():
 			return
+		}
+		if s.isClustered() {
+			s.partialAnswers.save(ctx, s.endpoints.documents)
 		}
 		writes := s.removedServerWrites()
 		if len(writes) == 0 || s.endpoints.documents.CheckNodeVersions() != nil {

@@ -46,8 +46,10 @@ type Service struct {
 	endpoints   *endpointStore
 	coordinator *coordinator // nil on a standalone node
 
-	foundNamesRevision    atomic.Uint64      // see LoadFoundNames
-	removedServersChanged chan struct{}      // wakes saveRemovedServers
+	foundNamesRevision    atomic.Uint64 // see loadFoundNames
+	removedServersChanged chan struct{} // wakes saveRemovedServers
+	rechecks              recheckInbox
+	partialAnswers        partialAnswers
 	cancelStorage         context.CancelFunc // ends the tasks of the last ApplyConfig; used only there
 
 	// The three locks are acquired in the order of their declaration. Each guards the fields below it.
@@ -77,6 +79,8 @@ func New(o Options) *Service {
 		registries:            discovery.Registries{ReadFile: o.ReadFile, Resolver: o.Resolver, Tasks: o.Tasks, Host: o.Host},
 		log:                   o.Log,
 		removedServersChanged: make(chan struct{}, 1),
+		rechecks:              recheckInbox{wakeup: make(chan struct{}, 1)},
+		partialAnswers:        partialAnswers{all: partialAnswerSet{}},
 		cancelStorage:         func() {},
 		removalStates:         map[state.DNSQuery]*removalState{},
 		lookupErrors:          map[state.DNSQuery]string{},
@@ -89,6 +93,7 @@ func New(o Options) *Service {
 func (s *Service) Attach(c clusterAPI, syncer syncerAPI) {
 	s.cluster = c
 	s.syncer = syncer
+	s.balancer.OnUnreachable(s.reportUnreachable)
 	s.endpoints = &endpointStore{documents: c.Store(), log: s.log, wakeup: make(chan struct{}, 1), byKey: map[string]*storedEndpoints{}}
 	if c.Config() == nil {
 		return
@@ -115,6 +120,7 @@ func (s *Service) Attach(c clusterAPI, syncer syncerAPI) {
 		disagreements:     map[state.DNSQuery]string{},
 	}
 	c.HandleMembersOnly(rpcLookupResult, s.handleLookupResult)
+	c.HandleMembersOnly(rpcRecheck, s.handleRecheck)
 	c.HandleMembersOnly(rpcDiscoveryUse, s.handleDiscoveryUse)
 }
 
@@ -127,11 +133,12 @@ func (s *Service) ApplyConfig(cfg *config.Config) {
 	s.cancelStorage()
 	ctx, cancel := context.WithCancel(s.cluster.Context())
 	s.cancelStorage = cancel
-	s.startCleanup(cfg.Shared != nil)
+	s.startTasks(cfg.Shared != nil)
 	s.cluster.Go("found name storage", func() { s.saveFoundNames(ctx) })
 	upstreams := cfg.Upstreams()
 	drainsRemoved := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 })
-	if drainsRemoved {
+	mayKeepOmitted := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.Resolver != nil && u.Sticky.Kind != config.NotSticky })
+	if drainsRemoved || (mayKeepOmitted && s.isClustered()) {
 		s.cluster.Go("removed server storage", func() { s.saveRemovedServers(ctx) })
 	}
 	keepsNotFound := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.Resolver != nil && u.Resolver.KeepNotFound })
@@ -141,8 +148,18 @@ func (s *Service) ApplyConfig(cfg *config.Config) {
 	}
 }
 
-// Close stops all DNS and service discovery watches.
-func (s *Service) Close() { s.SetDNSWatches(nil) }
+// LoadDocuments reads what other nodes have found out about names. It must be called for each committed state, before the lookups that
+// follow from that state begin.
+func (s *Service) LoadDocuments() {
+	s.loadFoundNames()
+	s.partialAnswers.load(s.endpoints.documents)
+}
+
+// Close stops all watches and lookups.
+func (s *Service) Close() {
+	s.SetDNSWatches(nil)
+	s.resolver.Close()
+}
 
 // notify signals a channel with a buffer of one, without blocking.
 func notify(c chan struct{}) {

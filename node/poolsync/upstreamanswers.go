@@ -34,7 +34,7 @@ func (s *Service) hasCurrentAnswer(watch *queryWatch) bool {
 	s.mu.Unlock()
 	c := s.coordinator
 	if c == nil || usesLocalResult {
-		return result.IsResolved() && result.Failure == discovery.NoFailure
+		return result.IsResolved() && result.Failure == discovery.NoFailure && !result.AwaitsAnswers()
 	}
 	_, isCommitted := s.committedRecords(&watch.query)
 	primary, _ := c.resolverNodes(watch.hash, c.nodesView())

@@ -31,6 +31,8 @@ type useResponse struct {
 	Used []string `json:"used,omitempty"`
 	// IsIncomplete means that the node cannot load the configuration that it should run, which may use more.
 	IsIncomplete bool `json:"incomplete,omitempty"`
+	// IsYoung means that an earlier process of the node may have used more within unusedAnswerTTL.
+	IsYoung bool `json:"young,omitempty"`
 }
 
 // keyUse records when this process last used the stored items. Service.mu guards it.
@@ -54,7 +56,7 @@ func (s *Service) keysOf(q *lb.DNSQuery) (keys []string) {
 	} else if s.coordinator != nil {
 		keys = append(keys, answerKey(key))
 	}
-	if q.DrainsRemoved {
+	if q.DrainsRemoved || s.partialAnswers.keepTime(key) > 0 {
 		keys = append(keys, removedServersDocumentOf(key).Key)
 	}
 	if k, ok := discovery.SearchKeyOf(q.Query); ok {
@@ -106,16 +108,22 @@ func (s *Service) handleDiscoveryUse(_ context.Context, body []byte) ([]byte, er
 	if err := json.Unmarshal(body, &request); err != nil {
 		return nil, fmt.Errorf("decode discovery use request: %w", err)
 	}
-	response := useResponse{Used: request.Keys, IsIncomplete: s.cluster.LacksCurrentVersion()}
-	if isTooYoung, _ := s.keyUseFlags(); !isTooYoung {
-		used := s.usedKeys()
-		response.Used = slices.DeleteFunc(request.Keys, func(key string) bool { return !used[key] })
-	}
-	return json.Marshal(response)
+	isYoung, _ := s.keyUseFlags()
+	isStarting := !s.syncer.ClientPortsOpen() // it may not have all of its configuration yet
+	used := s.usedKeys()
+	return json.Marshal(useResponse{
+		Used:         slices.DeleteFunc(request.Keys, func(key string) bool { return !used[key] }),
+		IsIncomplete: s.cluster.LacksCurrentVersion() || (isYoung && isStarting),
+		IsYoung:      isYoung,
+	})
 }
 
-// askForUse sends rpcDiscoveryUse to nodes.
-func (s *Service) askForUse(ctx context.Context, ids, keys []string) []transport.Response[useResponse] {
+// askOthers sends rpcDiscoveryUse to the other live nodes.
+func (s *Service) askOthers(ctx context.Context, keys []string) []transport.Response[useResponse] {
+	if len(keys) == 0 || !s.isClustered() {
+		return nil
+	}
+	ids := slices.DeleteFunc(s.aliveNodeIDs(), func(id string) bool { return id == s.coordinator.selfID })
 	body, _ := json.Marshal(useRequest{Keys: keys}) // strings can always be encoded
 	return transport.QueryAllWithin(ctx, transport.RPCTimeout, ids, func(ctx context.Context, id string) (response useResponse, err error) {
 		text, err := s.cluster.Call(ctx, id, rpcDiscoveryUse, body)
@@ -130,6 +138,13 @@ func (s *Service) askForUse(ctx context.Context, ids, keys []string) []transport
 type useSurvey struct {
 	*Service
 	absentSince map[string]time.Time // by the ID of each member that is not alive
+	// unusedSince holds when a survey first found that no node uses a key. That covers the earlier process of a young node.
+	unusedSince map[string]time.Time
+}
+
+// forgetUsed drops the keys that are gone, or that this node uses.
+func (u *useSurvey) forgetUsed(stored, used map[string]bool) {
+	maps.DeleteFunc(u.unusedSince, func(key string, _ time.Time) bool { return !stored[key] || used[key] })
 }
 
 func (u *useSurvey) noteAbsences() {
@@ -146,28 +161,34 @@ func (u *useSurvey) noteAbsences() {
 	u.absentSince = absentSince
 }
 
-// unusedByAll returns those of cleanupCandidates that no other node uses.
-func (u *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool) []string {
-	if len(candidates) == 0 || !u.isClustered() {
-		return slices.Collect(maps.Keys(candidates))
-	}
+// unusedByAll returns those of cleanupCandidates that no node has used within unusedAnswerTTL.
+func (u *useSurvey) unusedByAll(ctx context.Context, candidates map[string]bool) (unused []string) {
+	hasYoungNode, followsSharedConfig := u.keyUseFlags()
 	isIncomplete := false
 	for id, since := range u.absentSince {
 		isIncomplete = isIncomplete || (time.Since(since) < maxAbsence && !u.syncer.HasSameConfig(id))
 	}
-	ids := slices.DeleteFunc(u.aliveNodeIDs(), func(id string) bool { return id == u.coordinator.selfID })
-	for _, response := range u.askForUse(ctx, ids, slices.Collect(maps.Keys(candidates))) {
+	isUsed := map[string]bool{}
+	for _, response := range u.askOthers(ctx, slices.Collect(maps.Keys(candidates))) {
 		if response.Err != nil {
 			return nil
 		}
 		isIncomplete = isIncomplete || response.Value.IsIncomplete
+		hasYoungNode = hasYoungNode || response.Value.IsYoung
 		for _, key := range response.Value.Used {
-			delete(candidates, key)
+			isUsed[key] = true
+			delete(u.unusedSince, key)
 		}
 	}
-	if isIncomplete { // such a node may use anything, except what has left the shared configuration
-		_, followsSharedConfig := u.keyUseFlags()
-		maps.DeleteFunc(candidates, func(_ string, wasUsed bool) bool { return !wasUsed || !followsSharedConfig })
+	for key, wasUsed := range candidates {
+		hasLeftSharedConfig := wasUsed && followsSharedConfig
+		if isUsed[key] || (isIncomplete && !hasLeftSharedConfig) { // such a node may use anything else
+			continue
+		}
+		u.unusedSince[key] = timeOrNow(u.unusedSince, key)
+		if !hasYoungNode || time.Since(u.unusedSince[key]) >= unusedAnswerTTL {
+			unused = append(unused, key)
+		}
 	}
-	return slices.Collect(maps.Keys(candidates))
+	return unused
 }

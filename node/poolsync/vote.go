@@ -47,7 +47,7 @@ func (v *vote) abstains(k serverKey) bool {
 // ballot holds the votes on one query. Nodes whose lookups fail abstain.
 type ballot struct {
 	votes      []vote // in the order of coordinator.voters
-	hasPending bool   // a node has not been asked, has not responded, or has no result yet
+	hasPending bool   // a node has not been asked, has not responded, or still awaits answers
 	closedAt   time.Time
 }
 

@@ -1,10 +1,12 @@
 package poolsync
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -222,11 +224,11 @@ func (s *Service) applyRecords(watch *queryWatch) {
 	defer s.applyMu.Unlock()
 	s.rememberFoundName(watch)
 	q := &watch.query
-	var err error
-	if q.DrainsRemoved && s.endpoints != nil {
-		err = s.applyWithRemovedServers(watch)
+	keepsOmitted, err := s.applyPartialAnswer(q)
+	if (q.DrainsRemoved || keepsOmitted) && s.endpoints != nil {
+		err = errors.Join(err, s.applyWithRemovedServers(watch))
 	} else if records, ok := s.activeRecords(watch); ok {
-		err = s.setAnswer(watch, records)
+		err = errors.Join(err, s.setAnswer(watch, records))
 	}
 	if err != nil {
 		s.log.Logf(errorlog.Alert, 0, "cannot update upstream servers from the lookup result for %s: %v", q.Question, err)
@@ -266,6 +268,10 @@ func (s *Service) storedRecords(watch *queryWatch) []config.Record {
 func (s *Service) onLookupUpdate(watch *queryWatch, update discovery.WatchUpdate) {
 	q := &watch.query
 	errText := lookupErrorText(update.Err)
+	if update.KeepOmitted > 0 && q.IsSticky && !q.DrainsRemoved {
+		s.partialAnswers.note(dnsQueryOf(*q), update.KeepOmitted)
+		notify(s.removedServersChanged)
+	}
 	role, before := s.setLocalResult(watch, update, errText)
 	if role&roleUseLocalResult != 0 && update.IsResolved() {
 		s.applyRecords(watch)
@@ -298,7 +304,7 @@ func (s *Service) setLocalResult(watch *queryWatch, update discovery.WatchUpdate
 		watch.unknownDomainWaitEnd = time.Time{}
 	}
 	if update.IsResolved() {
-		watch.flaps.observe(update.Records)
+		watch.flaps.observe(s.resultOf(watch).Records)
 	}
 	oldErrText = s.lookupErrors[key]
 	s.lookupErrors[key] = errText
@@ -349,15 +355,15 @@ func (s *Service) FillCommittedDNSAnswers(p *lb.PreparedConfig) []lb.DNSQuery {
 func (s *Service) PreResolve(p *lb.PreparedConfig) (stop func()) {
 	queries := s.FillCommittedDNSAnswers(p)
 	var stops []func()
-	results := make([]discovery.WatchUpdate, len(queries))
-	resolved := make(chan int, len(queries))
+	results := make([]atomic.Pointer[discovery.WatchUpdate], len(queries))
+	completed := make(chan struct{}, len(queries))
 	for i, q := range queries {
 		var first sync.Once
 		stops = append(stops, s.providerOf(&q).Watch(q.Query, func(update discovery.WatchUpdate) {
-			first.Do(func() {
-				results[i] = update
-				resolved <- i
-			})
+			results[i].Store(&update)
+			if !update.AwaitsAnswers() { // the sticky clients of the missing servers would move
+				first.Do(func() { completed <- struct{}{} })
+			}
 		}))
 	}
 	stop = func() {
@@ -365,15 +371,17 @@ func (s *Service) PreResolve(p *lb.PreparedConfig) (stop func()) {
 			stop()
 		}
 	}
-	timeout := time.After(reloadDNSWaitTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), reloadDNSWaitTimeout)
+	defer cancel()
 	for range queries {
 		select {
-		case i := <-resolved:
-			if s.isUsableResult(&queries[i], results[i]) {
-				p.SetDNSAnswer(queries[i].Upstream, queries[i].Question, results[i].Records)
-			}
-		case <-timeout:
-			return stop
+		case <-completed:
+		case <-ctx.Done():
+		}
+	}
+	for i, q := range queries {
+		if result := results[i].Load(); result != nil && s.isUsableResult(&q, *result) {
+			p.SetDNSAnswer(q.Upstream, q.Question, result.Records)
 		}
 	}
 	return stop

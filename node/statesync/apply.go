@@ -25,7 +25,7 @@ func (f *Syncer) OnState(s *state.State) {
 }
 
 func (f *Syncer) applyState(s *state.State) {
-	f.Pools.LoadFoundNames()
+	f.Pools.LoadDocuments()
 	next, changed, err := f.overlayBuilder.Build(s)
 	if changed {
 		f.updateOverlay(func(w *overlayWriter) { w.committed = next })

@@ -72,7 +72,7 @@ type Syncer struct {
 // poolsAPI is the part of poolsync.Service that follows the cluster's events. A Syncer passes them on, because their order among its own
 // steps matters.
 type poolsAPI interface {
-	LoadFoundNames()
+	LoadDocuments()
 	OnMembersChanged()
 	ReassignLookupRoles()
 	RunCoordinator(ctx context.Context)
