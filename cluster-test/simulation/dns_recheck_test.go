@@ -64,13 +64,13 @@ func TestRefusedConnectionFindsReplacement(t *testing.T) {
 			began := time.Now()
 			if strings.Contains(c.T.Name(), "variable") { // such a request does not wait
 				n.Get("/")
-				time.Sleep(100 * time.Millisecond)
+				time.Sleep(100 * time.Millisecond) // simulated
 			}
 			if got := n.Get("/"); got != next.Name || time.Since(began) > time.Second {
 				c.T.Fatalf("%s responds with %q after %v", n, got, time.Since(began))
 			}
 			old = next
-			time.Sleep(20 * time.Second)
+			time.Sleep(20 * time.Second) // simulated
 		}
 	}
 	for site := range longTTLSites {
@@ -122,9 +122,9 @@ func TestReloadLooksNamesUpAgain(t *testing.T) {
 			next := c.AddBackend(fmt.Sprint("new", i))
 			publishBackends(c, next)
 			n.MustRun("-s", "reload")
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // simulated
 			c.Must(n.CheckBackends(next.Name))
-			time.Sleep(70 * time.Second) // until the rechecks have ended
+			time.Sleep(70 * time.Second) // simulated; until the rechecks have ended
 		}
 	}
 	runLongTTLSite(t, 0, "address", test)
