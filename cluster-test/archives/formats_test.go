@@ -31,6 +31,7 @@ func formatsInNoArchive() map[string]string {
 		"data/join-claim":       "it exists only after a join has failed",
 		"data/keyval-*.json":    "new in 0.4.0",
 		"keyval-time/ZONE/KEY":  "new in 0.4.0",
+		"partial-answers":       "new in 0.4.0",
 
 		"Saved runtime changes": "new in 0.4.0",
 		"data/ups.json":         "new in 0.4.0",

@@ -450,7 +450,9 @@ func (s *liveSite) killOneByOne(loggedOut probe) {
 // writePlainCluster runs a cluster that one node has founded, and that rotates its secret and shuts down gracefully.
 func (s *liveSite) writePlainCluster() {
 	s.setSRV("ab")
+	s.setRotatingAnswer(1)
 	http := "http { access_log off; resolver " + servicesAddr + ";\n" + upstream("app", servers("abc")) +
+		upstream("rotating", "server rotating.test resolve; sticky cookie srv; ") +
 		upstream("resolved", "server app.test service=http resolve; ") + "server { listen 80; " + proxyTo("app", "resolved") + "} }"
 	founder := s.nodes[0]
 	founder.writeConf(founder.clusterBlock("expect 1;") + http)
@@ -466,10 +468,26 @@ func (s *liveSite) writePlainCluster() {
 	founder.retryWeir("upstream", "down", "resolved", backendAddr("a"))
 	s.awaitResult("/resolved", "from b")
 	s.addProbe(probe{Name: "the admin state of an address", Path: "/resolved", NotInBackup: true}, "from b")
+	s.setRotatingAnswer(2)
+	s.await("an omitted server", func() error {
+		if list := founder.weir("upstream", "list"); !strings.Contains(list, "removed by discovery") {
+			return fmt.Errorf("the servers are:\n%s", list)
+		}
+		return nil
+	})
 	s.takeReport()
 	for _, n := range s.nodes {
 		n.stop(syscall.SIGQUIT)
 	}
+}
+
+// setRotatingAnswer gives rotating.test eight addresses, as Route 53 would. They get no requests.
+func (s *liveSite) setRotatingAnswer(first int) {
+	var addrs []string
+	for i := range 8 {
+		addrs = append(addrs, fmt.Sprint("127.0.1.", first+i))
+	}
+	s.dns.SetHost("rotating.test", 5, addrs...)
 }
 
 func (s *liveSite) rotateSecret() {
