@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net/netip"
@@ -38,20 +39,22 @@ type watchCacheEntry struct {
 	cancel    context.CancelFunc
 	createdAt time.Time
 
-	answer     dnsAnswer
-	answerSeq  uint64        // when its query began; 0 before the first answer
-	askedAt    time.Time     // the same as a time
-	latency    time.Duration // how long that query took
-	hadRecords bool          // some answer was positive
-	rotation   rotationDetector
-	partialLen atomic.Int32 // see exchangeWhole
+	answer      dnsAnswer
+	answerSeq   uint64        // when its query began; 0 before the first answer
+	askedAt     time.Time     // the same as a time
+	latency     time.Duration // how long that query took
+	positiveSeq uint64        // answerSeq of the last positive answer, or 0
+	rotation    rotationDetector
+	partialLen  atomic.Int32 // see exchangeWhole
 
 	err                  error // the failure since that answer, if any
+	failingSinceSeq      uint64
 	consecutiveFailures  int
 	consecutiveNegatives int
 	refreshAt            time.Time
 
 	requestedSeq, startedSeq, endedSeq uint64
+	isRecheckRequested                 bool
 	isQueued                           bool
 	numRunning                         int
 	runningSince                       time.Time // when the running queries began, or the last of them ended
@@ -99,10 +102,11 @@ func (e *watchCacheEntry) dueAt(horizon time.Time) time.Time {
 
 // queryResult is the outcome of a query of a watch.
 type queryResult struct {
-	answer  dnsAnswer
-	err     error
-	seq     uint64
-	askedAt time.Time
+	answer    dnsAnswer
+	err       error
+	seq       uint64
+	askedAt   time.Time
+	isRecheck bool // only a recheck has caused the query
 }
 
 // update stores a result unless e has the answer to a later query, and schedules the next refresh. A failure keeps the previous answer.
@@ -111,17 +115,18 @@ func (w *watcher) update(e *watchCacheEntry, result queryResult) {
 		return
 	}
 	if result.err != nil {
-		e.consecutiveFailures++
-		e.err = result.err
-		e.refreshAt = time.Now().Add(retryDelay(e.consecutiveFailures))
+		w.recordFailure(e, result.err)
 		return
 	}
 	before := w.knownAnswer(e)
 	a := result.answer
 	if a.isTruncated {
 		a.keepMissing(&before, w.hasNoAddrs)
-	} else if e.answerSeq != 0 {
+	} else if e.answerSeq != 0 || before.len() == a.len() { // the stored servers of a cluster may be those of several answers
 		w.followRotation(e, &before, &a)
+	}
+	if result.isRecheck && e.err == nil && e.rotation.isAnotherDraw(&before, &a) {
+		return
 	}
 	hasLostAddrs := len(before.addrs) > 0 && a.isEmpty()
 	if srv := w.srvEntry(); srv != nil && hasLostAddrs && result.askedAt.Sub(srv.askedAt) >= minRefreshInterval {
@@ -132,14 +137,23 @@ func (w *watcher) update(e *watchCacheEntry, result queryResult) {
 	e.startedSeq = max(e.startedSeq, result.seq)
 	e.askedAt = result.askedAt
 	e.latency = time.Since(result.askedAt)
-	e.hadRecords = e.hadRecords || !a.isEmpty()
 	e.err = nil
 	e.consecutiveFailures = 0
 	e.consecutiveNegatives++
 	if !a.isEmpty() {
 		e.consecutiveNegatives = 0
+		e.positiveSeq = result.seq
 	}
 	e.refreshAt = time.Now().Add(refreshDelay(w.lifetimeOf(e)))
+}
+
+func (w *watcher) recordFailure(e *watchCacheEntry, err error) {
+	if e.err == nil {
+		e.failingSinceSeq = w.seq
+	}
+	e.err = err
+	e.consecutiveFailures++
+	e.refreshAt = time.Now().Add(w.retryDelay(e.consecutiveFailures))
 }
 
 // lifetimeOf returns how long the answer of e is used. A negative one is often only a gap, so it lasts longer only as it is repeated, and
@@ -226,4 +240,9 @@ func refreshDelay(ttl time.Duration) time.Duration {
 func retryDelay(failures int) time.Duration {
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: 0.5}
 	return max(backoff.Delay(failures), minRefreshInterval)
+}
+
+// retryDelay is like the function, but valid= caps it, as it does a negative answer.
+func (w *watcher) retryDelay(failures int) time.Duration {
+	return min(retryDelay(failures), cmp.Or(w.query.Resolver.Valid, maxRetryDelay))
 }

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"errors"
 	"strconv"
 
 	"github.com/miekg/dns"
@@ -26,7 +27,13 @@ type Error struct {
 }
 
 // Error returns the code and its text in nginx's format, such as "3: Host not found".
-func (e *Error) Error() string { return strconv.Itoa(int(e.Code)) + ": " + e.Code.String() }
+func (e *Error) Error() string {
+	text := strconv.Itoa(int(e.Code)) + ": " + e.Code.String()
+	if errors.Is(e.Cause, errReferral) {
+		text += ", a referral instead of an answer"
+	}
+	return text
+}
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Cause }

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -41,11 +42,10 @@ func addrRecordType(addr netip.Addr) uint16 {
 type lookupResult struct {
 	addrs     []netip.Addr // sorted and deduplicated
 	expires   time.Time
-	complete  []uint16 // the record types whose addresses are all in addrs
-	hasFailed bool     // the A or the AAAA query failed
-	err       error    // set if there are no addresses
-	// rest, if not nil, waits for the address family that has not been answered yet, and returns the result for both.
-	rest func() lookupResult
+	complete  []uint16    // the record types whose addresses are all in addrs
+	hasFailed bool        // the A or the AAAA query failed
+	err       error       // set if there are no addresses
+	late      *lateFamily // nil unless the other family has not been answered yet
 }
 
 // resolveAddrs resolves the addresses of name. Once one family has some that are usable, it waits only briefly for the other, whose query
@@ -81,7 +81,7 @@ func (l *lookup) resolveAddrs(ctx context.Context, name string, timeout time.Dur
 		return rest()
 	}
 	early := mergeResults(first)
-	early.rest = rest
+	early.late = &lateFamily{wait: rest, done: make(chan struct{})}
 	return early
 }
 
@@ -120,7 +120,8 @@ func mergeResults(parts ...lookupResult) lookupResult {
 		}
 	}
 	for _, p := range parts {
-		if p.hasFailed || len(p.addrs) > 0 || len(merged.addrs) == 0 {
+		mayRecover := p.hasFailed && !errors.Is(p.err, errReferral) // see watcher.isDispensable
+		if mayRecover || len(p.addrs) > 0 || len(merged.addrs) == 0 {
 			merged.expires = earliest(merged.expires, p.expires)
 		}
 	}

@@ -31,7 +31,8 @@ type exchangeFunc func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg
 type lookup struct {
 	resolver    *Resolver
 	conf        *config.Resolver
-	nameServers []string // in query order
+	nameServers []string      // in query order
+	timeout     time.Duration // how long its caller waits, or 0 if that is not known
 	exchange    exchangeFunc
 	counters    *statusZoneCounters // DNS statistics; nil if the resolver has no status_zone
 
@@ -40,10 +41,11 @@ type lookup struct {
 }
 
 // newLookup returns a lookup that uses the name servers of conf.
-func (r *Resolver) newLookup(conf *config.Resolver) *lookup {
+func (r *Resolver) newLookup(conf *config.Resolver, timeout time.Duration) *lookup {
 	return &lookup{
 		resolver:    r,
 		conf:        conf,
+		timeout:     timeout,
 		nameServers: r.serverSelector.queryOrder(conf.Servers),
 		exchange:    r.exchange,
 		counters:    r.statusZones.get(conf.StatusZone),
@@ -116,7 +118,7 @@ type attempt struct {
 }
 
 func (q *runningQuery) run(ctx context.Context) {
-	backoff := retry.Backoff{Min: initialRetryInterval, Max: maxRetryInterval}
+	backoff := retry.Backoff{Min: q.firstRetryInterval(), Max: maxRetryInterval}
 	var overdue []*attempt
 	defer func() {
 		for range overdue {
@@ -149,6 +151,14 @@ func (q *runningQuery) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// firstRetryInterval leaves each name server a turn, however short the timeout is.
+func (l *lookup) firstRetryInterval() time.Duration {
+	if l.timeout <= 0 {
+		return initialRetryInterval
+	}
+	return min(initialRetryInterval, l.timeout/time.Duration(len(l.nameServers)))
 }
 
 // send begins an attempt, which lasts until ctx is done.

@@ -17,6 +17,8 @@ const (
 	maxCacheEntries = 4096
 	// backgroundTimeout limits a query for which no request waits.
 	backgroundTimeout = 30 * time.Second
+	// lateFamilyWait is how long after its query an address family is waited for, once the addresses of the other have failed.
+	lateFamilyWait = 5 * time.Second
 )
 
 // lookupCache holds the names that requests have looked up.
@@ -37,9 +39,18 @@ type lookupEntry struct {
 	lookupResult
 }
 
-func (e *lookupEntry) isDone() bool {
+// lateFamily is the rest of a lookup whose result has only one address family.
+type lateFamily struct {
+	wait  func() lookupResult // waits for the other family, and returns the result for both; only storeLateFamily calls it
+	done  chan struct{}       // closed once addrs is set
+	addrs []netip.Addr        // of both families
+}
+
+func (e *lookupEntry) isDone() bool { return isClosed(e.done) }
+
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-e.done:
+	case <-c:
 		return true
 	default:
 		return false
@@ -83,7 +94,11 @@ func (r *Resolver) Lookup(ctx context.Context, host string, conf *config.Resolve
 	if !ok {
 		return nil, &Error{Code: NotFound}
 	}
-	e := r.acquireLookup(k, conf)
+	var timeout time.Duration
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline)
+	}
+	e := r.acquireLookup(k, conf, timeout)
 	select {
 	case <-e.done:
 		return e.addrs, e.err // even if their TTL is 0
@@ -97,8 +112,39 @@ func (r *Resolver) Lookup(ctx context.Context, host string, conf *config.Resolve
 	return nil, cause
 }
 
+// LookupRest is for a request that has failed at all addresses from Lookup. It returns the newest addresses of the host, or nil. If one
+// family is still missing, it waits a while for that.
+func (r *Resolver) LookupRest(done <-chan struct{}, host string, conf *config.Resolver) []netip.Addr {
+	k, _ := lookupKey(host, conf) // an invalid name has no entry
+	e := r.lookupCache.get(k)
+	if e == nil {
+		return nil
+	}
+	await := func(c <-chan struct{}) bool {
+		select {
+		case <-c:
+		case <-time.After(time.Until(e.askedAt.Add(lateFamilyWait))):
+		case <-done:
+		}
+		return isClosed(c)
+	}
+	switch {
+	case !await(e.done):
+		return nil
+	case e.late != nil && await(e.late.done):
+		return e.late.addrs
+	}
+	return e.addrs
+}
+
+func (c *lookupCache) get(k cacheKey) *lookupEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[k]
+}
+
 // acquireLookup returns the cached entry or in-flight lookup for a name, and starts a lookup if there is neither.
-func (r *Resolver) acquireLookup(k cacheKey, conf *config.Resolver) *lookupEntry {
+func (r *Resolver) acquireLookup(k cacheKey, conf *config.Resolver, timeout time.Duration) *lookupEntry {
 	c := &r.lookupCache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,7 +159,7 @@ func (r *Resolver) acquireLookup(k cacheKey, conf *config.Resolver) *lookupEntry
 		return e
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	e = &lookupEntry{lookup: r.newLookup(conf), askedAt: time.Now(), cancel: cancel, waiters: 1, isUsed: true, done: make(chan struct{})}
+	e = &lookupEntry{lookup: r.newLookup(conf, timeout), askedAt: time.Now(), cancel: cancel, waiters: 1, isUsed: true, done: make(chan struct{})}
 	c.put(k, e)
 	go r.runLookup(ctx, k, e)
 	return e
@@ -132,18 +178,22 @@ func (r *Resolver) runLookup(ctx context.Context, k cacheKey, e *lookupEntry) {
 // storeLateFamily waits for the address family that the result of e lacks, if any, for as long as that result is of use. cancel must end
 // the query.
 func (r *Resolver) storeLateFamily(k cacheKey, e *lookupEntry, cancel func()) {
-	if e.rest == nil {
+	if e.late == nil {
 		return
 	}
-	ctx, stop := context.WithDeadline(r.background, earliest(e.expires, time.Now().Add(backgroundTimeout)))
+	defer close(e.late.done)
+	usefulUntil := latest(e.expires, e.askedAt.Add(lateFamilyWait))
+	ctx, stop := context.WithDeadline(r.background, earliest(usefulUntil, time.Now().Add(backgroundTimeout)))
 	defer stop()
 	context.AfterFunc(ctx, cancel)
-	if r.slowQueries.acquire() {
-		defer r.slowQueries.release()
+	if r.lateFamilies.acquire() {
+		defer r.lateFamilies.release()
 	} else {
 		stop()
 	}
-	r.lookupCache.store(k, &lookupEntry{lookup: e.lookup, askedAt: e.askedAt, lookupResult: e.rest()})
+	both := e.late.wait()
+	e.late.addrs = both.addrs
+	r.lookupCache.store(k, &lookupEntry{lookup: e.lookup, askedAt: e.askedAt, lookupResult: both})
 }
 
 // store caches a result for which no request has waited. It replaces neither that of a later query, nor an answer by a failure.
@@ -243,7 +293,7 @@ func (r *Resolver) recheckLookup(k cacheKey, conf *config.Resolver, s *lookupRec
 	defer end()
 	ctx, cancel := context.WithTimeout(r.background, backgroundTimeout)
 	defer cancel()
-	e := lookupEntry{lookup: r.newLookup(conf), askedAt: time.Now()}
+	e := lookupEntry{lookup: r.newLookup(conf, backgroundTimeout), askedAt: time.Now()}
 	e.lookupResult = r.resolveOrSearch(ctx, e.lookup, k)
 	c.store(k, new(e))
 	end() // a silent family must not hold up the next recheck

@@ -81,6 +81,7 @@ func (w *watcher) refresh() {
 	for _, e := range w.cache {
 		if e.err == nil {
 			w.request(e)
+			e.isRecheckRequested = false
 		}
 	}
 }
@@ -98,6 +99,7 @@ func (w *watcher) allowConfirmation() {
 func (w *watcher) recheck(suspects map[netip.Addr]time.Time) {
 	for _, e := range w.ownEntries() {
 		w.request(e)
+		e.isRecheckRequested = true
 	}
 	isSuspect := func(addr netip.Addr) bool { return !suspects[addr].IsZero() }
 	targets := w.targets()

@@ -38,7 +38,8 @@ type Resolver struct {
 	lookupCache lookupCache
 
 	overdueAttempts socketBudget // the attempts that a retry has followed
-	slowQueries     socketBudget // the queries that nothing waits for any more
+	slowQueries     socketBudget // the queries of watches that have left their window
+	lateFamilies    socketBudget
 	// Clients may choose the names of lookups, and a reload concerns all names. Neither may delay the rechecks of watches.
 	watchRechecks, lookupRechecks, reloadRechecks recheckBudget
 

@@ -99,7 +99,8 @@ func TestLookup(t *testing.T) {
 		{"cut short", script{"A": {Truncated: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}}, "", config.Resolver{}, "10.0.0.1"},
 		{"cut short over TCP too", script{"A": {Truncated: true, TruncatedOverTCP: true, Records: []string{"a.example. 60 IN A 10.0.0.1"}}},
 			"", config.Resolver{}, "10.0.0.1"},
-		{"referral", script{"A": {Authority: []string{"a.example. 60 IN NS ns.example."}}}, "", config.Resolver{}, "2: Server failure"},
+		{"referral", script{"A": {Authority: []string{"a.example. 60 IN NS ns.example."}}}, "", config.Resolver{},
+			"2: Server failure, a referral instead of an answer"},
 		{"no addresses, with name servers", script{"A": {Authority: []string{
 			"example. 60 IN NS ns.example.", "example. 60 IN SOA ns.example. mail.example. 1 2 3 4 5",
 		}}}, "", config.Resolver{}, "3: Host not found"},

@@ -44,6 +44,7 @@ type rotationRun struct {
 	probesLeft   int
 	beforeProbes [2]memberSet // the change that is probed
 
+	hasReturn              bool // a server has left and returned
 	isSuspected, isCertain bool
 }
 
@@ -90,6 +91,18 @@ func (d *rotationDetector) observe(before, after *dnsAnswer, ttl time.Duration) 
 	return d.run.keepTime()
 }
 
+// isAnotherDraw reports whether the answer that observe has just got is only another part of mostly the same servers. A recheck must
+// not use that, since each change moves hashed clients.
+func (d *rotationDetector) isAnotherDraw(before, after *dnsAnswer) bool {
+	if d.run == nil || !d.run.hasReturn || d.run.keepTime() == 0 {
+		return false
+	}
+	both := before.members()
+	listed := after.members()
+	maps.DeleteFunc(both, func(m member, _ bool) bool { return !listed[m] })
+	return 2*len(both) >= before.len() && len(both) < before.len()
+}
+
 func isSameEndpoint(a, b config.Record) bool { return targetMember(a) == targetMember(b) }
 
 func (r *rotationRun) addChange(before, after memberSet, isProbe bool) {
@@ -109,6 +122,7 @@ func (r *rotationRun) addChange(before, after memberSet, isProbe bool) {
 	}
 	for m := range after {
 		if a, ok := r.absences[m]; ok && !before[m] {
+			r.hasReturn = true
 			a.numReturns++
 			r.absences[m] = a
 			r.isCertain = r.isCertain || (a.numReturns > 1 && time.Since(a.firstLeftAt) > r.ttl && len(r.sets) == minRotationSets)

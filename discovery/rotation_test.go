@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/weir-lb/weir/config"
 )
 
 // answerOf returns an answer with an address for each letter.
@@ -60,20 +62,57 @@ func TestRotationIsToldFromDeployments(t *testing.T) {
 	}
 }
 
+// drawSubsets has each query answered with some of ten addresses.
+func (w *timingTest) drawSubsets(size int) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	w.query.Resolver.NoIPv6 = true
+	w.resolver.exchange = func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+		var addrs []string
+		for _, i := range rng.Perm(10)[:size] {
+			addrs = append(addrs, fmt.Sprint("10.0.0.", i))
+		}
+		w.set("app. A: " + strings.Join(addrs, "; "))
+		return w.exchange(ctx, server, q)
+	}
+}
+
+func TestRotationIsNoticedAgainstStoredServers(t *testing.T) {
+	t.Parallel()
+	runTimingTest(t, func(w *timingTest) {
+		w.query.Stored = []config.Record{{Addrs: answerOf("\x00\x01\x02\x03\x04\x05\x06\x07").addrs}}
+		w.drawSubsets(8)
+		w.watch("")
+		if u := w.updates[0]; u.KeepOmitted == 0 {
+			t.Errorf("the first update is %+v", u)
+		}
+	})
+}
+
+func TestRechecksDoNotKeepDrawingSubsets(t *testing.T) {
+	t.Parallel()
+	runTimingTest(t, func(w *timingTest) {
+		w.drawSubsets(8)
+		w.watch("")
+		dead := w.updates[0].Records[0].Addrs[:1]
+		for range 100 {
+			w.resolver.Recheck(w.query, dead)
+			w.sleep(time.Second)
+		}
+		if len(w.updates) > 2 {
+			t.Errorf("%d updates", len(w.updates))
+		}
+		w.resolver.exchange = w.exchange
+		w.set("app. A: 10.0.1.1")
+		w.resolver.Recheck(w.query, dead)
+		w.expect(time.Second, "10.0.1.1")
+	})
+}
+
 func TestRandomSubsetsAreNoticedAtTheFirstChange(t *testing.T) {
 	t.Parallel()
 	runTimingTest(t, func(w *timingTest) {
-		rng := rand.New(rand.NewPCG(1, 2))
 		w.ttl = 5
-		w.query.Resolver.NoIPv6 = true
-		w.resolver.exchange = func(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-			var addrs []string
-			for _, i := range rng.Perm(10)[:4] {
-				addrs = append(addrs, fmt.Sprint("10.0.0.", i))
-			}
-			w.set("app. A: " + strings.Join(addrs, "; "))
-			return w.exchange(ctx, server, q)
-		}
+		w.drawSubsets(4)
 		w.watch("")
 		w.sleep(5 * time.Minute)
 		for i, u := range w.updates[1:] {

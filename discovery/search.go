@@ -126,7 +126,7 @@ func (w *watcher) searchIfDue(isRefreshing bool) {
 	work := func() {
 		ctx, cancel := context.WithTimeout(w.lifetime, w.query.Timeout)
 		defer cancel()
-		result, _ = w.resolver.newLookup(w.query.Resolver).search(ctx, w.key.cacheKey, foundBefore...)
+		result, _ = w.resolver.newLookup(w.query.Resolver, w.query.Timeout).search(ctx, w.key.cacheKey, foundBefore...)
 		result.FoundName = cmp.Or(result.FoundName, cmp.Or(foundBefore...)) // if no domain has the name, the previous one stays
 	}
 	w.inBackground(work, func() { w.endSearch(result) })
@@ -138,7 +138,7 @@ func (w *watcher) endSearch(result SearchResult) {
 	s := &w.search
 	*s = watchSearch{SearchResult: result, askedAt: s.runningSince, endedSeq: w.seq, failures: s.failures + 1}
 	if s.isOpen(&w.key) {
-		s.retryAt = time.Now().Add(retryDelay(s.failures))
+		s.retryAt = time.Now().Add(w.retryDelay(s.failures))
 	} else {
 		s.failures = 0
 	}

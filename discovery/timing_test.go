@@ -428,3 +428,28 @@ func TestReloadsKeepNoUnusedName(t *testing.T) {
 		}
 	})
 }
+
+func TestShortTimeoutReachesTheSecondNameServer(t *testing.T) {
+	t.Parallel()
+	runTimingTest(t, func(w *timingTest) {
+		w.dead = "ns1"
+		w.query.Resolver = &config.Resolver{Servers: []string{"ns1", "ns2"}, NoIPv6: true}
+		w.query.Timeout = time.Second
+		w.set("app. A: 10.0.0.1")
+		w.expectLookup(time.Second/2, "10.0.0.1")
+	})
+}
+
+func TestValidCapsThePauseAfterFailures(t *testing.T) {
+	t.Parallel()
+	runTimingTest(t, func(w *timingTest) {
+		w.query.Resolver.Valid = 2 * time.Second
+		w.watch("")
+		for i := range 5 {
+			w.set("app. A: SERVFAIL")
+			w.sleep(2 * time.Minute)
+			w.set(fmt.Sprint("app. A: 10.0.0.", i))
+			w.expect(2*time.Second, fmt.Sprint("10.0.0.", i))
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -76,7 +77,7 @@ func (w *watcher) collectRecords() (u WatchUpdate, errs lookupErrorSummary) {
 			u.Records = append(u.Records, r)
 		}
 		for _, qtype := range w.qtypes {
-			if !w.entry(question{name, qtype}).isAnswered() {
+			if e := w.entry(question{name, qtype}); !e.isAnswered() && !w.isDispensable(e) {
 				u.Unanswered = append(u.Unanswered, AddressQuery{Target: r.Target, Port: r.Port, IPv6: qtype == dns.TypeAAAA})
 			}
 		}
@@ -130,7 +131,7 @@ func (w *watcher) hasNewTarget(former []config.Record) bool {
 	return slices.ContainsFunc(w.targets(), func(t config.Record) bool {
 		return !isFormer[t.Target] && !slices.ContainsFunc(w.qtypes, func(qtype uint16) bool {
 			e := w.entry(question{t.Target, qtype})
-			return e.hadRecords || time.Since(e.createdAt) >= newTargetWait
+			return e.positiveSeq != 0 || time.Since(e.createdAt) >= newTargetWait
 		})
 	})
 }
@@ -153,6 +154,9 @@ func (w *watcher) cachedAddrs(name string) (addrs []netip.Addr, err error) {
 	for _, qtype := range w.qtypes {
 		e := w.entry(question{name, qtype})
 		addrs = append(addrs, e.answer.addrs...)
+		if w.isDispensable(e) {
+			continue
+		}
 		isPending = isPending || e.answerSeq == 0
 		if e.err != nil {
 			err = e.err
@@ -162,6 +166,17 @@ func (w *watcher) cachedAddrs(name string) (addrs []netip.Addr, err error) {
 		err = errNotFound
 	}
 	return normalizeAddrs(addrs), err
+}
+
+// isDispensable reports whether the queries of e fail, but the other address family alone tells whether the name has servers. Some name
+// servers never answer for a family that they lack, or only with a referral.
+func (w *watcher) isDispensable(e *watchCacheEntry) bool {
+	if e.err == nil || len(w.qtypes) == 1 || len(w.knownAnswer(e).addrs) > 0 {
+		return false
+	}
+	other := w.entry(question{e.name, w.qtypes[1-slices.Index(w.qtypes, e.qtype)]})
+	hasFailedBefore := other.answer.isEmpty() && e.failingSinceSeq < other.positiveSeq
+	return other.isAnswered() && (errors.Is(e.err, errReferral) || hasFailedBefore)
 }
 
 // errNotFound means that the name servers report no such name or no addresses. All other errors are failures to get an

@@ -198,7 +198,15 @@ func TestWatch(t *testing.T) {
 			"app. A: 10.0.0.1 | app. AAAA: ", "10.0.0.1")},
 		{"a referral is no answer", "", config.Resolver{}, steps(
 			"app. A: 10.0.0.1", "10.0.0.1",
-			"app. A: referral | app. AAAA: referral", "10.0.0.1 ! 2: Server failure")},
+			"app. A: referral | app. AAAA: referral", "10.0.0.1 ! 2: Server failure, a referral instead of an answer")},
+		{"a referral for a family without addresses is no problem", "", config.Resolver{}, steps(
+			"app. A: 10.0.0.1 | app. AAAA: referral", "10.0.0.1",
+			"app. A: ", "! 3: Host not found",
+			"app. A: 10.0.0.1", "10.0.0.1",
+			"app. A: referral | app. AAAA: NXDOMAIN", "10.0.0.1 ! 2: Server failure, a referral instead of an answer")},
+		{"a family that always fails keeps no servers of the other", "", config.Resolver{}, steps(
+			"app. A: 10.0.0.1 | app. AAAA: silence", "10.0.0.1 ! 110: Operation timed out",
+			"app. A: NXDOMAIN", "! 3: Host not found")},
 		{"NXDOMAIN concerns one type", "", config.Resolver{}, steps("app. A: after 1s 10.0.0.1 | app. AAAA: NXDOMAIN", "10.0.0.1")},
 		{"a truncated answer removes no address", "", config.Resolver{NoIPv6: true}, steps(
 			"app. A: 10.0.0.1; 10.0.0.2", "10.0.0.1 10.0.0.2",

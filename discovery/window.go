@@ -78,7 +78,9 @@ func (w *watcher) startQuery(e *watchCacheEntry) *watchQuery {
 	w.checkOverdue(e)
 	ctx, cancel := context.WithTimeout(e.lifetime, w.query.Timeout)
 	q := &watchQuery{queryResult: queryResult{seq: w.seq, askedAt: time.Now(), err: errPanicked}, lifetime: ctx}
-	l := w.resolver.newLookup(w.query.Resolver)
+	q.isRecheck = e.isRecheckRequested && time.Now().Before(e.refreshAt)
+	e.isRecheckRequested = false
+	l := w.resolver.newLookup(w.query.Resolver, w.query.Timeout)
 	l.exchange = w.exchangeWhole(e)
 	work := func() {
 		defer cancel()

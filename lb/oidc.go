@@ -94,13 +94,18 @@ func (b *Balancer) providerDialer(resolver *config.Resolver, resolverTimeout tim
 			return nil, fmt.Errorf("%s could not be resolved (%w)", host, err)
 		}
 		var firstErr error
-		for _, ip := range addrs {
-			conn, err := dial(ctx, network, net.JoinHostPort(ip.String(), port))
+		addrs = slices.Clone(addrs)
+		for i := 0; i < len(addrs); i++ {
+			conn, err := dial(ctx, network, net.JoinHostPort(addrs[i].String(), port))
 			if err == nil {
 				return conn, nil
 			}
-			b.options.Resolver.RecheckHost(host, resolver, ip)
+			b.options.Resolver.RecheckHost(host, resolver, addrs[i])
 			firstErr = cmp.Or(firstErr, err)
+			if i == len(addrs)-1 {
+				others := slices.Clone(b.options.Resolver.LookupRest(ctx.Done(), host, resolver))
+				addrs = append(addrs, slices.DeleteFunc(others, func(ip netip.Addr) bool { return slices.Contains(addrs, ip) })...)
+			}
 		}
 		return nil, firstErr
 	}

@@ -70,6 +70,9 @@ func (t *onDemandUpstreamCache) getOrCreate(k proxyDestination, addrs []netip.Ad
 	z = t.byDestination[k]
 	if z == nil {
 		z = t.add(k)
+		if conf != nil {
+			z.proxyTarget.AwaitOtherAddrs = func(done <-chan struct{}) { t.awaitOtherAddrs(done, k, conf) }
+		}
 	}
 	z.lastUsed = wire.Now()
 	if z.pool.Load() == nil || !slices.Equal(z.addrs, addrs) {
@@ -81,6 +84,13 @@ func (t *onDemandUpstreamCache) getOrCreate(k proxyDestination, addrs []netip.Ad
 		}
 	}
 	return z.proxyTarget, nil
+}
+
+// awaitOtherAddrs implements connpool.UpstreamTarget.AwaitOtherAddrs.
+func (t *onDemandUpstreamCache) awaitOtherAddrs(done <-chan struct{}, k proxyDestination, conf *config.Resolver) {
+	if addrs := t.resolver.LookupRest(done, k.host, conf); len(addrs) > 0 {
+		_, _ = t.getOrCreate(k, addrs, conf) // on error, the request fails as it would have
+	}
 }
 
 // recheckOnFailure has a host looked up again when a peer of its upstream cannot be reached.

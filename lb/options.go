@@ -104,6 +104,9 @@ type Resolver interface {
 	// parentheses, such as "3: Host not found"; a wrapped error, if any, has the details. If ctx is canceled, Lookup
 	// returns its cause.
 	Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error)
+	// LookupRest returns the newest addresses of a host, or nil. It waits a while for a family that Lookup has not waited for, or until
+	// done is closed.
+	LookupRest(done <-chan struct{}, host string, conf *config.Resolver) []netip.Addr
 	// RecheckHost reports that an address of a host cannot be reached. It must not block.
 	RecheckHost(host string, conf *config.Resolver, addr netip.Addr)
 }

@@ -149,6 +149,8 @@ func (standInResolver) Lookup(context.Context, string, *config.Resolver) ([]neti
 	return []netip.Addr{standInAddr}, nil
 }
 
+func (standInResolver) LookupRest(<-chan struct{}, string, *config.Resolver) []netip.Addr { return nil }
+
 func (standInResolver) RecheckHost(string, *config.Resolver, netip.Addr) {}
 
 // wrapCredentialChecks lets the checks of credentials honor dryrun.Request.Authenticated.

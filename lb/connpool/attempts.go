@@ -28,6 +28,9 @@ type UpstreamTarget struct {
 
 	IsImplicit        bool // there is no upstream block: proxy_pass names the address or host itself
 	HostFromVariables bool // the upstream was created at run time for a host name from variables
+
+	// AwaitOtherAddrs, if not nil, updates PeerPool with the addresses that DNS has given for such a name since, or is about to give.
+	AwaitOtherAddrs func(done <-chan struct{})
 }
 
 // Attempter is the protocol-specific part of the retry loop.
@@ -151,11 +154,20 @@ func (a *RetryState) Run(x Attempter) error {
 // ExpectsReplacement reports whether to call AwaitReplacement after Run has returned err.
 func (a *RetryState) ExpectsReplacement(err error) bool {
 	lacksPeer := errors.Is(err, upstream.ErrNoLiveUpstreams) || (err == ErrAttemptsExhausted && !a.hasGivenUp)
-	return lacksPeer && a.isWithinLimits() && a.Pool.ExpectsReplacement(wire.Now())
+	if !lacksPeer || !a.isWithinLimits() {
+		return false
+	}
+	return a.Target.AwaitOtherAddrs != nil || a.Pool.ExpectsReplacement(wire.Now())
 }
 
 // AwaitReplacement waits briefly for DNS to list other servers, or until done is closed. It reports whether to call Run again.
 func (a *RetryState) AwaitReplacement(done <-chan struct{}) bool {
+	if await := a.Target.AwaitOtherAddrs; await != nil {
+		await(done)
+		a.Now = wire.Now()
+		a.triesLeft = 0 // only an address that has not been tried gives another
+		return a.CanRetry()
+	}
 	if !a.Pool.AwaitReplacement(wire.Now(), done) {
 		return false
 	}

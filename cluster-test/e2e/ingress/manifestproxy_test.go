@@ -232,6 +232,8 @@ type fixedResolver []netip.Addr
 
 func (r fixedResolver) CachedAddrs(string, *config.Resolver) ([]netip.Addr, bool) { return r, true }
 
+func (fixedResolver) LookupRest(<-chan struct{}, string, *config.Resolver) []netip.Addr { return nil }
+
 func (fixedResolver) RecheckHost(string, *config.Resolver, netip.Addr) {}
 
 func (r fixedResolver) Lookup(context.Context, string, *config.Resolver) ([]netip.Addr, error) {

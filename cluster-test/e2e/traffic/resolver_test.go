@@ -101,3 +101,29 @@ func TestConcurrentRequestsShareDNSQuery(t *testing.T) {
 		t.Errorf("DNS queries = %q, want 1", queries)
 	}
 }
+
+// A request does not wait for a slow address family, unless the addresses of the other fail.
+func TestRequestTriesTheSlowerFamily(t *testing.T) {
+	t.Parallel()
+	port, _ := harness.StartBackendsOnOnePort(t, "127.0.0.1")
+	ns := dnstest.Start(t)
+	hold := make(chan struct{})
+	ns.On("app.example", "A", dnstest.Response{Records: []string{"app.example. 0 IN A 127.0.0.2"}})
+	ns.On("app.example", "AAAA", dnstest.Response{Hold: hold, Records: []string{"app.example. 0 IN AAAA ::ffff:127.0.0.1"}})
+	resolver := discovery.New()
+	t.Cleanup(resolver.Close)
+	b := lbtest.New(t, func(o *lb.Options) { o.Resolver = resolver })
+	if _, err := b.Reload(`events {} http { resolver ` + ns.Addr + `; server { listen 127.0.0.1:8080;
+		location / { proxy_pass http://app.example$arg_none:` + port + `; } } }`); err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if r := b.Get("127.0.0.1:8080", "/"); r.Status != 200 {
+			t.Error(r)
+		}
+	})
+	b.Errors.Await(t, "Connection refused")
+	close(hold)
+	wg.Wait()
+}

@@ -36,6 +36,8 @@ func (n *fakeResolver) takeQueries() string {
 
 func (n *fakeResolver) CachedAddrs(string, *config.Resolver) ([]netip.Addr, bool) { return nil, false }
 
+func (n *fakeResolver) LookupRest(<-chan struct{}, string, *config.Resolver) []netip.Addr { return nil }
+
 func (n *fakeResolver) RecheckHost(string, *config.Resolver, netip.Addr) {}
 
 func (n *fakeResolver) Lookup(ctx context.Context, host string, conf *config.Resolver) ([]netip.Addr, error) {
