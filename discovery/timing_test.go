@@ -453,3 +453,15 @@ func TestValidCapsThePauseAfterFailures(t *testing.T) {
 		}
 	})
 }
+
+func TestFamilyThatNeverAnswersKeepsNoServers(t *testing.T) {
+	t.Parallel()
+	runTimingTest(t, func(w *timingTest) {
+		w.ttl = 1
+		w.set("app. A: 10.0.0.1", "app. AAAA: silence")
+		w.watch("")
+		w.expect(resolutionDelay, "10.0.0.1")
+		w.set("app. A: ")
+		w.expect(w.query.Timeout, "")
+	})
+}

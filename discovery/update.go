@@ -175,8 +175,12 @@ func (w *watcher) isDispensable(e *watchCacheEntry) bool {
 		return false
 	}
 	other := w.entry(question{e.name, w.qtypes[1-slices.Index(w.qtypes, e.qtype)]})
-	hasFailedBefore := other.answer.isEmpty() && e.failingSinceSeq < other.positiveSeq
-	return other.isAnswered() && (errors.Is(e.err, errReferral) || hasFailedBefore)
+	if !other.isAnswered() {
+		return false
+	}
+	hasLostAddrs := other.positiveSeq != 0 && other.answer.isEmpty()
+	hasFailedBefore := e.answerSeq == 0 || e.failingSinceSeq < other.positiveSeq
+	return errors.Is(e.err, errReferral) || (hasLostAddrs && hasFailedBefore)
 }
 
 // errNotFound means that the name servers report no such name or no addresses. All other errors are failures to get an
