@@ -1,6 +1,6 @@
 // Package upstream implements load balancing: it picks the peer for each attempt of a request and records the outcome.
 // It opens no sockets and knows nothing about HTTP. Callers pass the time, in nanoseconds on a clock of their choice;
-// only removed.go reads the wall clock, because nodes share its deadlines, and outage.go, to limit a wait.
+// only removed.go reads the wall clock, because nodes share its deadlines, and outage.go and unreachable.go, to limit a wait.
 //
 // # Pools and peer records
 //
@@ -61,4 +61,6 @@
 // the peer. If it succeeds (accessed is older than checked), the failures are cleared; otherwise a new period starts.
 // [Pool.RecordAttemptAccepted] reports success before the attempt ends, and [Upstream.ReenablePeer] lets an active health check end the
 // period early. So does a request that finds all peers disabled (lastresort.go).
+//
+// A discovered peer that cannot be reached is reported, so that its name is looked up again (unreachable.go).
 package upstream
