@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -19,13 +20,17 @@ import (
 
 // fakeServer is a scripted name server in fake time that records its queries.
 type fakeServer struct {
+	mu      sync.Mutex // the attempts of a query overlap
 	queried []string
 	respond func(ctx context.Context, server string, n int) (string, error) // returns records, one per line
 }
 
 func (f *fakeServer) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+	f.mu.Lock()
 	f.queried = append(f.queried, server)
-	text, err := f.respond(ctx, server, len(f.queried))
+	n := len(f.queried)
+	f.mu.Unlock()
+	text, err := f.respond(ctx, server, n)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +111,9 @@ func TestRetryRounds(t *testing.T) {
 		start := time.Now()
 		f := &fakeServer{}
 		f.respond = func(ctx context.Context, server string, n int) (string, error) {
+			f.mu.Lock()
 			at = append(at, time.Since(start))
+			f.mu.Unlock()
 			if n == 5 {
 				return "a.example. 60 IN A 10.0.0.1", nil
 			}

@@ -76,6 +76,8 @@ func (w *timingTest) expect(after time.Duration, want string) {
 
 func (w *timingTest) expectNeverEmpty() {
 	w.t.Helper()
+	w.updatesMu.Lock()
+	defer w.updatesMu.Unlock()
 	if slices.ContainsFunc(w.updates, func(u WatchUpdate) bool { return len(u.Records) == 0 }) {
 		w.t.Errorf("an update has no servers: %+v", w.updates)
 	}
@@ -403,12 +405,19 @@ func TestNamesFromClientsAreRecheckedAtALimitedRate(t *testing.T) {
 		w.resolver.Recheck(w.query, []netip.Addr{addr})
 		w.expect(0, "10.0.0.2")
 		w.sleep(10 * time.Second)
-		if n, waiting := len(w.queries)-1, len(w.resolver.lookupCache.rechecks); n != 1100 || waiting > 5200 {
-			t.Errorf("%d names were asked for, and %d are scheduled", n, waiting)
+		count := func() (asked, scheduled int) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.resolver.lookupCache.mu.Lock()
+			defer w.resolver.lookupCache.mu.Unlock()
+			return len(w.queries) - 1, len(w.resolver.lookupCache.rechecks)
+		}
+		if asked, scheduled := count(); asked != 1100 || scheduled > 5200 {
+			t.Errorf("%d names were asked for, and %d are scheduled", asked, scheduled)
 		}
 		w.sleep(2 * recheckPeriod)
-		if n := len(w.resolver.lookupCache.rechecks); n > 0 {
-			t.Errorf("%d names are still scheduled", n)
+		if _, scheduled := count(); scheduled > 0 {
+			t.Errorf("%d names are still scheduled", scheduled)
 		}
 	})
 }

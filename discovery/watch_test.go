@@ -428,21 +428,18 @@ func TestUnresponsiveFamily(t *testing.T) {
 		w.set("app. A: 10.0.0.1", "app. AAAA: silence")
 		r := New()
 		w.serve(r)
-		got := ""
+		updates := make(chan string, 10)
 		stop := r.Watch(config.Query{
 			Question: config.Question{Host: "app"},
 			Resolver: &config.Resolver{Servers: []string{"ns"}},
 			Timeout:  30 * time.Second,
-		}, func(n WatchUpdate) { got = formatUpdate(n) })
+		}, func(n WatchUpdate) { updates <- formatUpdate(n) })
 		defer stop()
-		time.Sleep(resolutionDelay)
-		synctest.Wait()
-		if got != "10.0.0.1" {
-			t.Errorf("got %q", got)
+		began := time.Now()
+		if got := <-updates; got != "10.0.0.1" || time.Since(began) != resolutionDelay {
+			t.Errorf("got %q after %v", got, time.Since(began))
 		}
-		time.Sleep(30 * time.Second)
-		synctest.Wait()
-		if got != "10.0.0.1 ! 110: Operation timed out" {
+		if got := <-updates; got != "10.0.0.1 ! 110: Operation timed out" {
 			t.Errorf("after the timeout: %q", got)
 		}
 	})

@@ -108,7 +108,7 @@ func (s *Service) DNSProblems() (list []string) {
 	queries := s.watchedQueries()
 	for _, q := range queries {
 		if q.losesClients {
-			add(q.DNSQuery, `%s answer for %s keeps changing: servers leave and return, which moves their clients unless there are "sticky" and "drain_removed"`,
+			add(q.DNSQuery, `%s answer for %s keeps changing: servers leave and return; "sticky" with "drain_removed" would keep their clients`,
 				providerName(q.DNSQuery), q.Question)
 		}
 		if q.Discovery.IsZero() {
