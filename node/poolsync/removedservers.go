@@ -15,8 +15,8 @@ import (
 	"github.com/weir-lb/weir/node/store"
 )
 
-// With drain_removed or a partial answer, the balancer notes by itself when an answer drops a server. A node that was not running then would miss the
-// server or begin its period late, so the primary resolver stores its list, and the other nodes adopt it.
+// With drain_removed or a partial answer, the balancer notes by itself when an answer drops a server. A node that was not running
+// then would miss the server or begin its period late, so the primary resolver stores its list, and the other nodes adopt it.
 
 const removedServersKeyPrefix = "removed-servers/"
 

@@ -137,7 +137,9 @@ func (s *Service) ApplyConfig(cfg *config.Config) {
 	s.cluster.Go("found name storage", func() { s.saveFoundNames(ctx) })
 	upstreams := cfg.Upstreams()
 	drainsRemoved := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 })
-	mayKeepOmitted := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.Resolver != nil && u.Sticky.Kind != config.NotSticky })
+	mayKeepOmitted := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool {
+		return u.Resolver != nil && u.Sticky.Kind != config.NotSticky
+	})
 	if drainsRemoved || (mayKeepOmitted && s.isClustered()) {
 		s.cluster.Go("removed server storage", func() { s.saveRemovedServers(ctx) })
 	}
