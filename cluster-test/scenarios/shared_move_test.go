@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -327,9 +328,9 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 				c.afterStart(s, holder)
 			}
 			conn, _ := s.dialWebSocket()
-			if err := harness.ContainsAll(holder.CLI("node", "drain"), c.reason, "node drained"); err != nil {
-				t.Error(err)
-			}
+			// The drain is refused until the successor's claim has arrived.
+			reason := regexp.QuoteMeta(c.reason)
+			holder.AwaitOutput("(?s)"+reason+".*node drained|node drained.*"+reason, "node", "drain")
 			if err := conn.expect(pongFrame); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the connection was not closed: %v", err)
 			}
