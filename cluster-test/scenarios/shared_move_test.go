@@ -331,6 +331,7 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			// The drain is refused until the successor's claim has arrived.
 			reason := regexp.QuoteMeta(c.reason)
 			holder.AwaitOutput("(?s)"+reason+".*node drained|node drained.*"+reason, "node", "drain")
+			holder.CLI("node", "drain") // AwaitOutput ignores the exit code
 			if err := conn.expect(pongFrame); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the connection was not closed: %v", err)
 			}
