@@ -42,7 +42,7 @@ type watchCacheEntry struct {
 	answer      dnsAnswer
 	answerSeq   uint64        // when its query began; 0 before the first answer
 	askedAt     time.Time     // the same as a time
-	latency     time.Duration // how long that query took
+	latency     time.Duration // see lookup.latencySince
 	positiveSeq uint64        // answerSeq of the last positive answer, or 0
 	rotation    rotationDetector
 	partialLen  atomic.Int32 // see exchangeWhole
@@ -106,6 +106,7 @@ type queryResult struct {
 	err       error
 	seq       uint64
 	askedAt   time.Time
+	latency   time.Duration
 	isRecheck bool // only a recheck has caused the query
 }
 
@@ -136,7 +137,7 @@ func (w *watcher) update(e *watchCacheEntry, result queryResult) {
 	e.answerSeq = result.seq
 	e.startedSeq = max(e.startedSeq, result.seq)
 	e.askedAt = result.askedAt
-	e.latency = time.Since(result.askedAt)
+	e.latency = result.latency
 	e.err = nil
 	e.consecutiveFailures = 0
 	e.consecutiveNegatives++
@@ -218,7 +219,7 @@ func (w *watcher) cacheAdditionalSection(srv *watchCacheEntry) {
 	entries := []*watchCacheEntry{srv}
 	for _, e := range w.addrEntries() {
 		if extra, ok := srv.answer.additionalSectionAddrs[e.question]; ok {
-			w.update(e, queryResult{answer: extra, seq: srv.answerSeq, askedAt: srv.askedAt})
+			w.update(e, queryResult{answer: extra, seq: srv.answerSeq, askedAt: srv.askedAt, latency: srv.latency})
 			entries = append(entries, e)
 		}
 	}

@@ -36,8 +36,9 @@ type lookup struct {
 	exchange    exchangeFunc
 	counters    *statusZoneCounters // DNS statistics; nil if the resolver has no status_zone
 
-	mu      sync.Mutex
-	lastErr error
+	mu       sync.Mutex
+	lastErr  error
+	lostTime time.Duration // how long after the start of their queries the answered attempts were sent, in total
 }
 
 // newLookup returns a lookup that uses the name servers of conf.
@@ -81,7 +82,7 @@ var errCNAMEChain = errors.New("CNAME chain too long")
 func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.Msg, err error) {
 	l.counters.countRequest(qtype)
 	attemptCtx, cancel := context.WithCancel(ctx)
-	q := &runningQuery{lookup: l, question: question{name, qtype}, ended: make(chan *attempt)}
+	q := &runningQuery{lookup: l, question: question{name, qtype}, beganAt: time.Now(), ended: make(chan *attempt)}
 	q.run(attemptCtx)
 	cancel()
 	q.attempts.Wait()
@@ -100,6 +101,7 @@ func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.M
 type runningQuery struct {
 	*lookup
 	question
+	beganAt  time.Time
 	attempts task.Group
 	ended    chan *attempt
 	numOpen  int
@@ -111,6 +113,7 @@ type runningQuery struct {
 // attempt is a query to one name server.
 type attempt struct {
 	server   string
+	sentAt   time.Time
 	cancel   context.CancelFunc
 	hasEnded bool
 
@@ -164,7 +167,7 @@ func (l *lookup) firstRetryInterval() time.Duration {
 // send begins an attempt, which lasts until ctx is done.
 func (q *runningQuery) send(ctx context.Context, server string) *attempt {
 	exchangeCtx, cancel := context.WithCancel(ctx)
-	a := &attempt{server: server, cancel: cancel}
+	a := &attempt{server: server, sentAt: time.Now(), cancel: cancel}
 	q.numOpen++
 	q.attempts.Go(func() {
 		defer cancel()
@@ -212,6 +215,17 @@ func (q *runningQuery) collect(a *attempt) {
 		return
 	}
 	q.answer = a.response
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lostTime += a.sentAt.Sub(q.beganAt)
+}
+
+// latencySince returns how long the name servers have taken to answer. It omits the waits for unanswered attempts, which would make an
+// outage look like a slow server.
+func (l *lookup) latencySince(start time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(start) - l.lostTime
 }
 
 // contextError returns the lookup's error once ctx is done: TimedOut if its deadline passed, and otherwise the cause of

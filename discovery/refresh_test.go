@@ -69,3 +69,24 @@ func TestFreshnessFollowsLookups(t *testing.T) {
 		check("silence", time.Second, 4*time.Second, true)
 	})
 }
+
+func TestAnswerToRetryDoesNotDelayTheNextStall(t *testing.T) {
+	t.Parallel()
+	runTimingTest(t, func(w *timingTest) {
+		w.ttl = 1
+		w.set("app. A: 10.0.0.1")
+		w.watch("")
+		w.set("app. A: silence", "app. AAAA: silence")
+		time.Sleep(5 * time.Second) // simulated
+		w.set("app. A: 10.0.0.2", "app. AAAA: ")
+		time.Sleep(2500 * time.Millisecond) // simulated; until the third attempt has been answered
+		if w.resolver.Freshness(w.query).IsStalled {
+			t.Fatal("the lookup is still stalled")
+		}
+		w.set("app. A: silence", "app. AAAA: silence")
+		time.Sleep(time.Second + stallTimeout) // simulated
+		if !w.resolver.Freshness(w.query).IsStalled {
+			t.Error("the outdated result would still vote")
+		}
+	})
+}

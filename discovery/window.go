@@ -85,6 +85,7 @@ func (w *watcher) startQuery(e *watchCacheEntry) *watchQuery {
 	work := func() {
 		defer cancel()
 		q.answer, q.err = l.resolve(ctx, e.name, e.qtype)
+		q.latency = l.latencySince(q.askedAt)
 	}
 	w.inBackground(work, func() { w.endQuery(e, q.queryResult) })
 	return q
