@@ -375,13 +375,13 @@ func TestVirtualIPLeavesOtherPortsToHolder(t *testing.T) {
 		if err := errors.Join(conn.send(pingFrame), conn.expect(pongFrame)); err != nil {
 			t.Fatal(err)
 		}
-		s.Await("the former holder to reach the new one", func() error {
-			name, err := askFrom(first.Host)
-			if err == nil && name != second.Name {
-				t.Fatalf("it has reached %s", name)
-			}
-			return err
-		})
+		name, err := askFrom(first.Host)
+		for deadline := time.Now().Add(10 * time.Second); err != nil && time.Now().Before(deadline); { // no pause, to find the shortest gap
+			name, err = askFrom(first.Host)
+		}
+		if name != second.Name {
+			t.Fatalf("the former holder has reached %q: %v", name, err)
+		}
 		if err := harness.CheckLogged("a program on this node uses another port of the address", first); err != nil {
 			t.Error(err)
 		}

@@ -96,6 +96,9 @@ func (s *Steerer) Apply(plan netif.SteeringPlan) error {
 		a.probeNonce = rand.Uint32()
 		s.addresses[plan.Addr] = a
 	}
+	if a.IsHidden && !plan.OnLoopback { // the new rules would let local programs reach this node in place of the holder
+		_ = s.removeAddress(plan.Addr) // syncLoopback tries again
+	}
 	hasOrderChanged := !reflect.DeepEqual(a.Groups, plan.Groups)
 	plan.DropsUnknown = !s.cookies.areInUse() && plan.DropsUnknown
 	a.setPlan(&plan, &l)
@@ -165,21 +168,26 @@ func (s *Steerer) syncLoopback(a *address) (err error) {
 	return err
 }
 
-// removeFromLoopback removes a virtual IP that Apply has added.
+// removeFromLoopback removes a virtual IP that Apply has added, and the ARP table that hides it.
 func (s *Steerer) removeFromLoopback(addr netip.Addr) error {
 	if s.limits.virtualIP(addr) == nil {
 		return nil
 	}
-	if present, _ := s.kernel.Addresses(); present[addr] != netif.AddedExternally {
-		err := s.kernel.Remove(netif.Interface{Name: netif.LoopbackName, Index: netif.LoopbackIndex}, addr)
-		if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
-			return err
-		}
-	}
-	if addr.Is6() {
-		return nil
+	if err := s.removeAddress(addr); err != nil || addr.Is6() {
+		return err
 	}
 	return s.arpTable(addr).Delete()
+}
+
+func (s *Steerer) removeAddress(addr netip.Addr) error {
+	if present, _ := s.kernel.Addresses(); present[addr] == netif.AddedExternally {
+		return nil
+	}
+	err := s.kernel.Remove(netif.Interface{Name: netif.LoopbackName, Index: netif.LoopbackIndex}, addr)
+	if errors.Is(err, unix.EADDRNOTAVAIL) {
+		return nil
+	}
+	return err
 }
 
 // SetSessions implements netif.Steerer.
