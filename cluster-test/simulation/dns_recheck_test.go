@@ -90,6 +90,24 @@ func TestFailedHealthCheckFindsReplacement(t *testing.T) {
 	})
 }
 
+func TestRequestAwaitsReplacementAfterFailedHealthCheck(t *testing.T) {
+	t.Parallel()
+	runLongTTLSite(t, 0, "health checks", func(c *nodetest.Cluster, old *nodetest.Backend) {
+		n := c.Nodes[0]
+		old.Kill()
+		for deadline := time.Now().Add(5 * time.Second); !strings.Contains(n.Log(), "peer is unhealthy"); {
+			if time.Now().After(deadline) {
+				c.T.Fatal("the health check has not failed")
+			}
+			time.Sleep(10 * time.Millisecond) // simulated
+		}
+		publishBackends(c, c.AddBackend("new"))
+		if got := n.Get("/"); got != "new" {
+			c.T.Fatalf("%s responds with %q", n, got)
+		}
+	})
+}
+
 func TestOnlyTheStartOfAnOutageDelaysErrors(t *testing.T) {
 	t.Parallel()
 	runLongTTLSite(t, 0, "address", func(c *nodetest.Cluster, old *nodetest.Backend) {

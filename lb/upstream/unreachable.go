@@ -53,13 +53,32 @@ func (u *Upstream) reportUnreachable(addr netip.Addr) {
 	}
 }
 
-// noteHealth follows a change of a peer's health. An unhealthy one gets no request that could fail. u.mu must be held.
-func (u *Upstream) noteHealth(update HealthUpdate) {
-	if !u.Pool().needsDNS || !update.Health.isFailing() {
+// noteUnhealthy precedes the pool in which the given peers are unhealthy. They get no request that could fail. u.mu must be held.
+func (u *Upstream) noteUnhealthy(isUnhealthy map[PeerID]bool) {
+	pool := u.Pool()
+	if !pool.needsDNS || len(isUnhealthy) == 0 {
 		return
 	}
-	if addr, err := netip.ParseAddrPort(update.Peer.Addr); err == nil {
-		u.reportUnreachable(addr.Addr())
+	pool.shared.mu.Lock()
+	defer pool.shared.mu.Unlock()
+	for _, peer := range pool.Peers() {
+		if !peer.isDiscovered || !isUnhealthy[peer.PeerID()] {
+			continue
+		}
+		if peer.record.counters != nil { // otherwise the upstream has had no request
+			peer.expectReplacement(u.now())
+		}
+		u.reportUnreachable(peer.Addr.AddrPort.Addr())
+	}
+}
+
+// expectReplacement has requests wait if the peer is new, or has worked since the last call. The lock must be held.
+func (p *Peer) expectReplacement(now int64) {
+	c := p.record.counters
+	numServedPlusOne := c.Outcomes.Attempts - c.Outcomes.Errors - c.Outcomes.Abandoned + 1
+	if p.isDiscovered && numServedPlusOne != c.unreachable.numServedPlusOne {
+		c.unreachable.numServedPlusOne = numServedPlusOne
+		p.poolState.unreachable.waitUntil = now + replacementWaitTime
 	}
 }
 
@@ -75,14 +94,10 @@ func (p *Peer) noteUnreachable(o *AttemptOutcome) {
 	if !cannotConnect && !hasTimedOut && !hangs {
 		return
 	}
-	c := p.record.counters
-	numServedPlusOne := c.Outcomes.Attempts - c.Outcomes.Errors - c.Outcomes.Abandoned + 1
-	if cannotConnect && numServedPlusOne != c.unreachable.numServedPlusOne { // it is new, or has worked in the meantime
-		c.unreachable.numServedPlusOne = numServedPlusOne
-		if p.isDiscovered {
-			s.unreachable.waitUntil = o.Now + replacementWaitTime
-		}
+	if cannotConnect {
+		p.expectReplacement(o.Now)
 	}
+	c := p.record.counters
 	if o.Now < c.unreachable.nextReportAt {
 		return
 	}

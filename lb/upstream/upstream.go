@@ -177,14 +177,18 @@ func (u *Upstream) SetHealth(list ...HealthUpdate) {
 		u.recountPeers(pool)
 	}
 	changed := false
+	unhealthy := map[PeerID]bool{}
 	for _, update := range list {
 		if before, hasHealth := u.inputs.health[update.Peer]; u.peerCountByID[update.Peer] > 0 && (!hasHealth || before != update.Health) {
 			u.inputs.health[update.Peer] = update.Health
-			u.noteHealth(update)
+			if update.Health.isFailing() {
+				unhealthy[update.Peer] = true
+			}
 			changed = true
 		}
 	}
 	if changed {
+		u.noteUnhealthy(unhealthy)
 		u.applyAdminAndHealth()
 	}
 }
