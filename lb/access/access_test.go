@@ -79,7 +79,8 @@ func TestRules(t *testing.T) {
 		{"deny 10.0.0.0/8", "::1", Undecided},
 		{"allow 10.0.0.0/8; deny 10.0.0.1", "10.0.0.1", Allowed},
 		{"allow 0.0.0.0/0; deny all", "::1", Denied},
-		{"deny fe80::/10", "fe80::1%eth0", Undecided},
+		{"deny fe80::/10", "fe80::1%eth0", Denied},
+		{"allow 10.0.0.0/8; deny all", "fe80::1%eth0", Denied},
 	}
 	for _, test := range tests {
 		if got := CompileIPRules(parseRules(t, test.rules)).Decide(clientAddr(test.client)); got != test.want {

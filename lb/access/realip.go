@@ -47,7 +47,7 @@ func (t *TrustedProxies) Contains(a netip.Addr) bool {
 	if !a.IsValid() {
 		return t.trustUnixSockets
 	}
-	a = a.Unmap()
+	a = a.Unmap().WithZone("")
 	return slices.ContainsFunc(t.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 

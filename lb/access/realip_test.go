@@ -105,6 +105,7 @@ func TestRealIPIgnoresUntrustedProxy(t *testing.T) {
 		{trustedSources("unix:"), "unix:", "1.2.3.4"},
 		{trustedSources("unix:"), "10.0.0.1", "-"},
 		{trustedSources("0.0.0.0/0"), "::1", "-"},
+		{trustedSources("fe80::/10"), "fe80::1%eth0", "1.2.3.4"},
 	}
 	for _, test := range tests {
 		r, _ := newRequest(test.peer)

@@ -92,7 +92,7 @@ func (c *IPRules) Decide(client netip.Addr) IPDecision {
 	if !client.IsValid() {
 		return c.unixSocketDecision
 	}
-	client = client.Unmap()
+	client = client.Unmap().WithZone("") // no network contains an address with a zone
 	rules := c.v6
 	if client.Is4() {
 		rules = c.v4

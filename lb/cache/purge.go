@@ -96,7 +96,7 @@ func (h *PurgeHandler) allows(client netip.Addr) bool {
 	if h.method == nil || len(h.method.From) == 0 {
 		return true
 	}
-	return slices.ContainsFunc(h.method.From, func(network netip.Prefix) bool { return network.Contains(client.Unmap()) })
+	return slices.ContainsFunc(h.method.From, func(network netip.Prefix) bool { return network.Contains(client.Unmap().WithZone("")) })
 }
 
 // sendPurgedPage confirms a purge in the words of ngx_cache_purge, which scripts and plugins look for.

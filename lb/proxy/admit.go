@@ -47,7 +47,7 @@ var nonPublicPrefixes = [...]netip.Prefix{
 
 // isPublic reports whether a is a public internet address. The zero address of a Unix socket is not.
 func isPublic(a netip.Addr) bool {
-	a = a.Unmap()
+	a = a.Unmap().WithZone("")
 	for i := range nonPublicPrefixes {
 		if nonPublicPrefixes[i].Contains(a) {
 			return false

@@ -118,7 +118,7 @@ func (q *TraceQuery) matches(t *lb.Traced) bool {
 		return false
 	}
 	if q.Client.IsValid() {
-		if addr, err := netip.ParseAddr(t.Client); err != nil || !q.Client.Contains(addr.Unmap()) {
+		if addr, err := netip.ParseAddr(t.Client); err != nil || !q.Client.Contains(addr.Unmap().WithZone("")) {
 			return false
 		}
 	}
